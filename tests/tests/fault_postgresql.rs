@@ -4,6 +4,7 @@ mod adoption;
 mod archive;
 mod damage;
 mod forced;
+mod logical;
 mod maintenance;
 mod mistakes;
 mod rehearsal;
@@ -351,7 +352,9 @@ fn a_logical_slot_follows_the_primary_from_version_17_on() {
             has_slot(new) && stage.sql(new, is_synced) == "t"
         });
         stage.sql(old, &format!("INSERT INTO public.t VALUES ({row})"));
-        stage.switch_over(new);
+        // The standby reports its copy in its next round.
+        until("the move", || stage.succeeds(&format!("group move db --to {}", SERVERS[new])));
+        assert_eq!(stage.primary(), new);
         assert!(consume(new).contains(&format!("n[integer]:{row}")));
     }
 }

@@ -89,7 +89,7 @@ pub fn report_health(report: &ClusterReport) -> Health {
         status.warnings.iter().filter(|warning| !warning.starts_with(super::status::OUTDATED_FORECAST));
     found.extend(warnings.map(|warning| {
         let is_critical = super::drift::is_critical(warning)
-            || [super::postgresql::OBSTRUCTED, super::status::LEFTOVER]
+            || [super::postgresql::OBSTRUCTED, super::postgresql::SLOT_LOST, super::status::LEFTOVER]
                 .iter()
                 .any(|code| warning.starts_with(code));
         let level = if is_critical { HealthLevel::Critical } else { HealthLevel::Warning };

@@ -12,6 +12,7 @@ use tasuki_core::{
     ids::{GroupName, NetworkName, ServerName},
     internal::{
         added_keys::{AddedKeys as _, ResourceKeys},
+        logical_slots::lost_by_move,
         non_critical::{MemberPolicy, policies_of},
         rehearsal::Readiness,
     },
@@ -191,6 +192,7 @@ pub fn forecast(snapshot: &ClusterSnapshot, scenario: &PlanScenario, by: &str) -
         vec![ending],
         describe_leftovers(snapshot, &ended, &[]),
         describe_differences(&snapshot.state, &interruptions),
+        describe_lost_slots(&snapshot.state, &interruptions),
         describe_non_critical(&snapshot.state, scenario, &interruptions),
         redundancy::describe_losses(&snapshot.state, scenario, &cut_off, &interruptions),
         describe_unready(
@@ -333,6 +335,22 @@ fn describe_differences(state: &State, interruptions: &[Interruption]) -> Vec<St
         ))
     });
     moved.collect()
+}
+
+/// Names the logical slots of which a database's next primary has no copy.
+fn describe_lost_slots(state: &State, interruptions: &[Interruption]) -> Vec<String> {
+    let moves = interruptions.iter().filter_map(|one| Some((&one.group, one.to.as_ref()?)));
+    let lost = moves.flat_map(|(group, server)| {
+        lost_by_move(state, group, server).map(move |(database, slot)| {
+            say!(
+                "{database} would lose its logical slot {slot}, because {server} has no usable copy of it (TSK-1972)",
+                database,
+                slot,
+                server
+            )
+        })
+    });
+    lost.collect()
 }
 
 /// The groups on the servers that lose their lease and are not powered `off`.

@@ -13,7 +13,7 @@ use tasuki_core::{
 };
 use tokio::time::timeout;
 
-pub(crate) use self::status::{OBSTRUCTED, instance_status, position, records, warnings};
+pub(crate) use self::status::{OBSTRUCTED, SLOT_LOST, instance_status, position, records, warnings};
 use super::{App, AppError, Caller, Role, internal::database, wall_after};
 
 /// A switchover goes ahead after this time, and the shutdown then writes the rest.

@@ -1,4 +1,4 @@
-//! `tasuki postgresql status | restart | promote | rebuild`
+//! `tasuki postgresql status | restart | promote | rebuild | forget-slot`
 
 use std::{process::ExitCode, time::Duration};
 
@@ -10,8 +10,11 @@ use tasuki_app::{
     plan::read_snapshot,
 };
 use tasuki_core::{
-    ids::{ResourceName, ServerName},
-    internal::replica_requests::ReplicaRequest,
+    ids::{GroupName, ResourceName, ServerName},
+    internal::{
+        logical_slots::{self, Slot},
+        replica_requests::ReplicaRequest,
+    },
     postgresql::record::Request,
     registry::State,
 };
@@ -49,6 +52,8 @@ enum Verb {
         resource: String,
     },
     /// Restart the standbys one at a time, switch over, and restart the former primary
+    ///
+    /// If a switchover would lose a logical replication slot, the primary is restarted in place instead.
     Restart {
         /// The resource
         resource: String,
@@ -74,6 +79,17 @@ enum Verb {
         /// The standby
         #[arg(long, value_name = "SERVER")]
         server: String,
+    },
+    /// Accept the loss of a logical replication slot; one in logical_slots is then created again
+    ForgetSlot {
+        /// The resource
+        resource: String,
+        /// The slot
+        #[arg(long, value_name = "NAME")]
+        slot: String,
+        /// Confirm that its consumer misses the changes that it had not read
+        #[arg(long)]
+        accept_loss: bool,
     },
 }
 
@@ -115,7 +131,36 @@ pub(crate) async fn perform(context: &Context, arguments: PostgresqlArgs) -> Res
         Verb::Rebuild { resource, server } => {
             rebuild(context, &client, &resource, &ServerName::new(server)).await
         }
+        Verb::ForgetSlot { resource, slot, accept_loss } => {
+            forget_slot(context, &client, &resource, &slot, accept_loss).await
+        }
     }
+}
+
+async fn forget_slot(
+    context: &Context,
+    client: &Client,
+    resource: &str,
+    slot: &str,
+    accept_loss: bool,
+) -> Result<ExitCode, AppError> {
+    let state = read_state(client).await?;
+    Database::of(&state, &[], resource)?;
+    if !logical_slots::slots(&state, resource).any(|(name, it)| name == slot && it.state.is_lost) {
+        let message =
+            format!("{resource} has no lost slot named {slot:?}; `tasuki check` lists the lost ones");
+        return Err(AppError::Invalid(message));
+    }
+    if !accept_loss {
+        return Err(AppError::Invalid(format!(
+            "the consumer of {slot} would continue without the changes that it had not read; stop it, and add --accept-loss"
+        )));
+    }
+    let accepted = client.agent_note(Slot::attribute(resource, slot), None, None, false).await?;
+    context.out.show(&accepted, |_| {
+        format!("the loss of {slot} is accepted; let its consumer copy its data again")
+    })?;
+    Ok(ExitCode::SUCCESS)
 }
 
 async fn promote(
@@ -280,6 +325,20 @@ async fn restart(
     for server in standbys.chain([primary]) {
         let mut goals = Vec::new();
         if server == primary {
+            if let Some((slot, role)) = slot_at_risk(&read_state(client).await?, group, &before) {
+                context.out.say(&format!(
+                    "restarting the primary on {primary} in place, because a switchover would lose the logical slot {slot}"
+                ));
+                client.unchecked().resource_restart(role, Some(primary.clone()), force).await?;
+                goals.push((group.clone(), Goal::Online { on: Some(primary.clone()), not_on: None }));
+                if wait_for_groups(context, &goals, None, "`tasuki status` shows it").await?.is_none() {
+                    return Ok(interrupted());
+                }
+                for standby in before.with_role(Role::Synchronous) {
+                    await_standbys(context, client, resource, standby, synchronous).await?;
+                }
+                break;
+            }
             context.out.say(&format!("switching over from {primary}"));
             client.group_move(group.clone(), None, force, format!("restart of {resource}")).await?;
             goals.push((group.clone(), Goal::Online { on: None, not_on: Some(primary.clone()) }));
@@ -299,6 +358,15 @@ async fn restart(
         await_standbys(context, client, resource, server, synchronous).await?;
     }
     show(context, &read_database(client, resource).await?)
+}
+
+/// A logical slot that a switchover to any synchronous standby would lose, and the member that promotes the database.
+fn slot_at_risk(state: &State, group: &GroupName, database: &Database) -> Option<(String, ResourceName)> {
+    let lost_on = |standby| logical_slots::lost_by_move(state, group, standby).next();
+    let losses: Vec<_> = database.with_role(Role::Synchronous).map(lost_on).collect::<Option<_>>()?;
+    let mut members = state.groups.get(group)?.config.as_ref()?.value.resources.iter();
+    let (role, _) = members.find(|(_, member)| member.kind.promotes() == Some(database.resource.as_str()))?;
+    Some((losses.first()?.1.to_owned(), role.clone()))
 }
 
 /// Waits until `server` streams, and there are as many synchronous standbys as before.

@@ -12,6 +12,7 @@ use tasuki_app::{AppError, error::Exit, plan::read_snapshot, registry::ItemView}
 use tasuki_core::{
     config::ServerConfig,
     ids::ServerName,
+    internal::logical_slots::{Slot, SlotState},
     placement::takers::can_fail_over,
     postgresql::{
         Record,
@@ -51,6 +52,7 @@ pub(crate) struct Snapshot {
     pub has_data: BTreeMap<ServerName, bool>,
     /// The servers that have yet to take a permission to be promoted.
     pub promotion_requests: Vec<ServerName>,
+    pub logical_slots: BTreeMap<String, Slot>,
     /// Of this server.
     pub score: Option<i64>,
     pub request: Option<Request>,
@@ -163,7 +165,12 @@ impl<'a> Registry<'a> {
         let requests = all.get(&Request::name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
         let promotions = requests.filter(|(_, request)| request.value == Request::Promote.encode());
         let newest = records.last().map(|record| format!("notes/{}", record.name(resource)));
+        let logical_slots = all.iter().filter_map(|(name, attribute)| {
+            let (_, slot) = Slot::named_by(name).filter(|(of, _)| of == resource)?;
+            Some((slot.to_owned(), Slot::decode(attribute)))
+        });
         Ok(Snapshot {
+            logical_slots: logical_slots.collect(),
             recorded_at: items
                 .iter()
                 .find(|it| Some(&it.key) == newest.as_ref())
@@ -268,6 +275,18 @@ impl<'a> Registry<'a> {
 
     pub fn set_health(&mut self, health: &Health) -> Result<()> {
         self.set_of_cluster(Health::name(&self.parameters.resource), Some(health.encode()))
+    }
+
+    pub fn set_slot(&mut self, slot: &str, state: &SlotState) -> Result<()> {
+        self.set_of_cluster(Slot::attribute(&self.parameters.resource, slot), state.encode())
+    }
+
+    /// `term`: in which this server has a usable copy of the slot.
+    pub fn set_slot_copy(&mut self, slot: &str, term: Option<u64>) -> Result<()> {
+        self.set_of_server(
+            Slot::attribute(&self.parameters.resource, slot),
+            term.map(|term| term.to_string()),
+        )
     }
 
     pub fn set_score(&mut self, score: Option<i64>) -> Result<()> {

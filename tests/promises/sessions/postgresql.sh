@@ -31,6 +31,9 @@ await shows '("role":"a?synchronous".*){2}' postgresql status pg
 pin postgresql status pg
 await scrape tasuki_postgresql_
 pin postgresql restart pg
+# As a primary records a slot that it lacks.
+tasuki __stand-in crm_attribute -- --type crm_config --name pg-slot:cdc --update lost
+pin postgresql forget-slot pg --slot=cdc --accept-loss
 # One of them is a standby.
 pin postgresql rebuild pg --server=mimi || pin postgresql rebuild pg --server=lala
 tasuki group stop db --force

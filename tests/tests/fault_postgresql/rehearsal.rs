@@ -135,6 +135,7 @@ fn a_logical_slot_without_a_copy_is_reported_after_a_grace_period() {
     assert!(!warnings(&stage).concat().contains("later"));
 
     stage.sql(primary, drop_slot);
+    until("its loss", || stage.succeeds("postgresql forget-slot pg --slot cdc --accept-loss"));
     until("the new slot", has_slot);
     until("its copies", || {
         stage.sql(

@@ -17,7 +17,7 @@ use crate::{
     events::{ChangeEvent, Event, kinds as event},
     ids::{GroupName, Revision, ServerName},
     incidents::{frozen, local::Gap},
-    internal::non_critical::is_non_critical,
+    internal::{logical_slots::Slot, non_critical::is_non_critical},
     membership::{fencing::is_guarded, readiness::BLOCKED_PORTS},
     postgresql::health::Health,
     reason::Reason,
@@ -327,6 +327,14 @@ fn collect_findings(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool,
                 let event = state.blocked_ports_event(server).ok_or_else(|| event::ports_are_open(server));
                 emit("port-blocked", server, format!("server/{server}"), event);
             }
+        }
+        Key::Note(name) if let Some((resource, slot)) = Slot::named_by(name) => {
+            let Some(database) = state.database(resource) else { return };
+            let event = match state.notes.get(name).is_some_and(|it| Slot::decode(&it.value).state.is_lost) {
+                true => Ok(event::slot_is_lost(resource, slot)),
+                false => Err(event::slot_loss_is_accepted(resource, slot)),
+            };
+            emit("slot-lost", &database.record.primary, format!("database/{resource}/{slot}"), event);
         }
         Key::Note(name) => {
             let Some(resource) = state.database_of(name) else { return };

@@ -99,6 +99,7 @@ pub const KINDS: &[Kind] = &[
     registry_condition("replicas-differ", Error, "TSK-1911", true),
     registry_condition("no-standby", Warning, "TSK-1963", false),
     registry_condition("commits-wait", Error, "TSK-1968", true),
+    registry_condition("slot-lost", Error, "TSK-1972", true),
     registry_condition("fence-failed", Error, "TSK-1736", true),
     registry_condition("leftover", Error, "TSK-1506", true),
     registry_condition("port-blocked", Warning, "TSK-1794", true),

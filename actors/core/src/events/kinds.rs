@@ -412,6 +412,8 @@ kinds! { ALERTS:
     monitor_is_not_degraded(monitor, server) = "monitor {monitor} is no longer degraded on {server}";
 
     // Replicated data
+    slot_is_lost(resource, slot) = "{resource} has lost its logical slot {slot}";
+    slot_loss_is_accepted(resource, slot) = "the loss of the logical slot {slot} of {resource} is accepted";
     commits_wait(resource, server, detail) = "{resource} does not commit on {server}: {detail}";
     commits_succeed(resource, server) = "{resource} commits again on {server}";
     standby_is_missing(resource) = "{resource} has no synchronous standby, so it cannot fail over";

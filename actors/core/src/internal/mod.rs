@@ -12,6 +12,7 @@ pub mod delivery;
 pub mod fencing;
 pub mod first_start;
 pub(crate) mod json;
+pub mod logical_slots;
 pub mod monitoring;
 pub mod mount_table;
 pub mod non_critical;

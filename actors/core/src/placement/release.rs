@@ -15,6 +15,7 @@ use super::{
 use crate::{
     config::{Automatic, FinalAction, GroupConfig, Placement, StartKind},
     ids::ServerName,
+    internal::logical_slots,
     leaving::quorum,
     reason::Reason,
     recovery::{
@@ -285,7 +286,7 @@ impl<'b, 'a> Releases<'b, 'a> {
                     && !self.board.stops_unit_in_maintenance(unit)
                     && !self.has_differing_replicas(config)
             };
-            if let Some(release) = better.filter(|_| is_harmless())
+            if let Some(release) = better.filter(|release| is_harmless() && !self.loses_slot(unit, release))
                 && self.admit_optional_move(unit, &release)
             {
                 self.release(unit, 0, release);
@@ -304,6 +305,12 @@ impl<'b, 'a> Releases<'b, 'a> {
     fn has_differing_replicas(&self, config: &GroupConfig) -> bool {
         let mut differing = self.board.snapshot.state.differing_volumes();
         differing.any(|(name, _)| volumes_of(config).any(|own| own == *name))
+    }
+
+    /// Whether the destination lacks a logical replication slot of a database that the unit promotes.
+    fn loses_slot(&self, unit: UnitId, release: &Release) -> bool {
+        let (state, group) = (self.board.snapshot.state, self.board.snapshot.units[unit].name);
+        release.to.as_ref().is_some_and(|to| logical_slots::lost_by_move(state, group, to).next().is_some())
     }
 
     /// Moves a unit for its requirements or its health, together with the units tied to it.

@@ -93,6 +93,8 @@ pub struct Health {
     pub replayed: BTreeMap<ServerName, Lsn>,
     /// The oldest WAL that each declared slot keeps.
     pub slots: BTreeMap<String, Lsn>,
+    /// The number of enabled subscriptions whose commits do not wait for the standbys.
+    pub asynchronous_subscriptions: u32,
 }
 
 impl Health {
@@ -109,8 +111,12 @@ impl Health {
         let obstacle = obstacle.map_or("none", |(_, name)| name);
         let replayed = join(self.replayed.iter().map(|(server, lsn)| format!("{server}@{lsn}")), ",");
         let slots = join(self.slots.iter().map(|(slot, lsn)| format!("{slot}@{lsn}")), ",");
+        let subscriptions = match self.asynchronous_subscriptions {
+            0 => String::new(),
+            count => format!(" subscriptions={count}"),
+        };
         format!(
-            "term={term} obstacle={obstacle} checkpoint={checkpoint} flushed={flushed} replayed={replayed} slots={slots}"
+            "term={term} obstacle={obstacle} checkpoint={checkpoint} flushed={flushed} replayed={replayed} slots={slots}{subscriptions}"
         )
     }
 
@@ -130,6 +136,10 @@ impl Health {
             flushed: Lsn::parse(fields.get("flushed")?)?,
             replayed: positions(fields.get("replayed")?),
             slots: positions(fields.get("slots")?),
+            asynchronous_subscriptions: fields
+                .get("subscriptions")
+                .and_then(|count| count.parse().ok())
+                .unwrap_or(0),
         })
     }
 

@@ -2,6 +2,7 @@
 
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
+    internal::logical_slots,
     registry::{State, postgresql::Database},
 };
 
@@ -9,8 +10,32 @@ use crate::{status, wording::say};
 
 /// The code of a primary that does not commit.
 pub(crate) const OBSTRUCTED: &str = "TSK-1968";
+/// The code of a logical slot whose loss no operator has accepted yet.
+pub(crate) const SLOT_LOST: &str = "TSK-1972";
 
 pub(crate) fn warnings(state: &State) -> impl Iterator<Item = String> {
+    let logical = state.databases().flat_map(|(name, database)| logical_warnings(state, name, &database));
+    replication_warnings(state).chain(logical)
+}
+
+fn logical_warnings(state: &State, name: &ResourceName, database: &Database) -> Vec<String> {
+    let lost = logical_slots::slots(state, name.as_str()).filter(|(_, slot)| slot.state.is_lost).map(|(slot, _)| {
+        say!(
+            "TSK-1972: {name} has lost its logical slot {slot}, so that slot's consumer must copy its data again; `tasuki postgresql forget-slot {name} --slot {slot} --accept-loss` accepts that",
+            name,
+            slot
+        )
+    });
+    let subscribes = database.health.as_ref().filter(|health| health.asynchronous_subscriptions > 0).map(|_| {
+        say!(
+            "TSK-1973: a subscription of {name} does not wait for the standbys, so a failover can lose its rows; run `ALTER SUBSCRIPTION … SET (synchronous_commit = on)`",
+            name
+        )
+    });
+    lost.chain(subscribes).collect()
+}
+
+fn replication_warnings(state: &State) -> impl Iterator<Item = String> {
     state.databases().filter(|(_, database)| database.is_promoted).filter_map(|(name, database)| {
         let primary = &database.record.primary;
         match database.obstacle() {
@@ -44,6 +69,11 @@ pub(crate) fn position(state: &State, resource: &str, server: &ServerName) -> Op
 pub(crate) fn records<'a>(state: &'a State, group: &'a GroupName) -> impl Iterator<Item = String> + 'a {
     let promoted = state.databases().filter(move |(name, _)| state.promoter(name.as_str()) == Some(group));
     promoted.map(|(name, Database { record, .. })| {
+        if record.is_from_backup {
+            return format!(
+                "the record of {name} is from a backup, so no server is known to have every commit"
+            );
+        }
         let holders: Vec<&str> = record.holders().map(ServerName::as_str).collect();
         let position =
             record.position.map(|position| format!(", up to {position} at least")).unwrap_or_default();

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use postgres_protocol::escape::escape_literal;
-use tasuki_core::postgresql::{settings::SLOT_PREFIX, wal::Lsn};
+use tasuki_core::{
+    internal::logical_slots::Found,
+    postgresql::{settings::SLOT_PREFIX, wal::Lsn},
+};
 
 use super::{InData, Postgres};
 use crate::{
@@ -16,6 +19,14 @@ use crate::{
 
 /// The time after which the slot of an absent standby stops keeping WAL.
 const ABSENCE: &str = "1 minute";
+/// A slot without a confirmed position is still being created. PostgreSQL repeats the first copy of a table, whose slot
+/// has `_sync_` in its name. From version 17 on, a standby's slot is a copy only if it is `synced`; before, an extension
+/// may have made it.
+const USABLE_LOGICAL_SLOTS: &str = "SELECT slot_name, to_jsonb(slot) ->> 'synced' FROM pg_replication_slots slot \
+     WHERE slot_type = 'logical' AND NOT temporary AND confirmed_flush_lsn IS NOT NULL \
+     AND wal_status IS DISTINCT FROM 'lost' AND to_jsonb(slot) ->> 'invalidation_reason' IS NULL \
+     AND slot_name !~ '^pg_[0-9]+_sync_[0-9_]+$' \
+     AND NOT (pg_is_in_recovery() AND to_jsonb(slot) @> '{\"synced\": false}')";
 
 impl Postgres<'_> {
     /// Creates the declared physical slots, drops what is no longer needed, and returns the oldest WAL that each keeps.
@@ -53,6 +64,15 @@ impl Postgres<'_> {
             missing.retain(|slot| !existing.contains(&slot.name));
         }
         Ok(missing)
+    }
+
+    /// The logical slots from which a consumer can read, or could after a promotion.
+    pub fn usable_logical_slots(&mut self) -> Result<BTreeMap<String, Found>> {
+        let slot = |row: Vec<String>| {
+            let found = if row.get(1)? == "true" { Found::Synchronized } else { Found::Present };
+            Some((row.into_iter().next()?, found))
+        };
+        Ok(self.query(USABLE_LOGICAL_SLOTS)?.into_iter().filter_map(slot).collect())
     }
 
     /// Moves a standby's declared slots to where they are on the primary.

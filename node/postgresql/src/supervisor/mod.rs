@@ -5,6 +5,7 @@
 //! to the database's disk only on another thread, so it can still report a disk that hangs.
 
 mod commits;
+mod logical_slots;
 mod primary;
 mod standby;
 

@@ -19,19 +19,21 @@ use tasuki_core::{
 };
 
 use super::{
-    Background, HURRIED_INTERVAL, Instance, SLOW_INTERVAL, Timer,
+    HURRIED_INTERVAL, Instance, SLOW_INTERVAL, Timer,
     commits::{Checkpoints, Occasion, TestCommits},
+    logical_slots::SlotKeeper,
 };
-use crate::{
-    Error, Result, Stopwatch, files,
-    postgres::{Marker, create_logical_slots},
-};
+use crate::{Error, Result, Stopwatch, files, postgres::Marker};
 
 /// The time that the recorded standbys get to join a new primary, besides `max_delay`.
 const JOIN_TIME: Duration = Duration::from_secs(1);
 
 const IDENTITY_QUERY: &str = "SELECT json_build_array((pg_control_system()).system_identifier, \
      ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint)";
+
+/// The setting keeps the spelling that it was given.
+const SUBSCRIPTIONS_QUERY: &str = "SELECT count(*) FROM pg_subscription \
+     WHERE subenabled AND lower(subsynccommit) NOT IN ('on', 'true', 'yes', '1', 'remote_apply')";
 
 /// The setting is read before the position, and both before the senders.
 const ACTIVITY_QUERY: &str = "SELECT json_build_object(
@@ -96,8 +98,8 @@ pub(super) struct Primary {
     has_free_connections: bool,
     /// When positions are next written to the registry.
     publish: Timer,
-    creating_slots: Background<Result<()>>,
-    slot_failure: Option<Error>,
+    slots: SlotKeeper,
+    asynchronous_subscriptions: u32,
     /// Why the replication role has not got its rights. They are granted once, so an operator can still revoke them.
     grant_failure: Option<Error>,
 }
@@ -121,8 +123,8 @@ impl Primary {
             without_connections: Stopwatch::default(),
             has_free_connections: false,
             publish: Timer::default(),
-            creating_slots: Background::default(),
-            slot_failure: None,
+            slots: SlotKeeper::default(),
+            asynchronous_subscriptions: 0,
             grant_failure,
         })
     }
@@ -209,37 +211,39 @@ impl Primary {
         let mut health = Health::default();
         (health.term, health.obstacle) = (self.term, self.obstacle(instance, symptoms));
         health.checkpoint = self.checkpoints.completed.map_or(0, |done| done.request);
-        health.flushed = sample.flushed;
+        (health.flushed, health.asynchronous_subscriptions) =
+            (sample.flushed, self.asynchronous_subscriptions);
         health.replayed =
             connected(&senders, self.term).into_iter().map(|(name, it)| (name, it.replayed)).collect();
         let mut status = status(&record, &health);
-        if self.publish.is_due() {
-            if self.grant_failure.is_some() {
-                self.grant_failure = instance.postgres.grant_rights().err();
-            }
-            self.create_logical_slots(instance)?;
+        let (is_due, has_disk) = (self.publish.is_due(), health.obstacle != Some(Obstacle::Disk));
+        if is_due && self.grant_failure.is_some() {
+            self.grant_failure = instance.postgres.grant_rights().err();
         }
         self.publish(instance, record, health)?;
         instance.review_settings(&activity.loaded)?;
         tidy(instance)?;
+        // A catalog may have to be read from the disk.
+        if has_disk {
+            self.review_logical_replication(instance, is_due)?;
+        }
         if let Some(why) = &self.grant_failure {
             status += &format!("; the replication role has not got its rights: {why}");
         }
         Ok(status
             + &self
-                .slot_failure
+                .slots
+                .failure
                 .as_ref()
                 .map(|why| format!("; a logical slot is missing: {why}"))
                 .unwrap_or_default())
     }
 
-    fn create_logical_slots(&mut self, instance: &mut Instance<'_>) -> Result<()> {
-        let missing = instance.postgres.missing_logical_slots()?;
-        let failure = self.creating_slots.take().and_then(Result::err).or(self.slot_failure.take());
-        if !missing.is_empty() {
-            let parameters = instance.parameters.clone();
-            self.creating_slots.begin(Duration::ZERO, move || create_logical_slots(&parameters, &missing));
-            self.slot_failure = failure;
+    /// Reviews the logical slots, and counts the subscriptions for the next report.
+    fn review_logical_replication(&mut self, instance: &mut Instance<'_>, is_due: bool) -> Result<()> {
+        self.slots.round(instance, self.term)?;
+        if is_due {
+            self.asynchronous_subscriptions = instance.postgres.value(SUBSCRIPTIONS_QUERY)?;
         }
         Ok(())
     }
@@ -338,7 +342,8 @@ impl Primary {
             instance.snapshot.records.last_mut().into_iter().for_each(|newest| *newest = record.clone());
         }
         let news = |it: &Health| {
-            (it.term, it.obstacle, it.checkpoint, it.replayed.keys().cloned().collect::<Vec<_>>())
+            let standbys: Vec<_> = it.replayed.keys().cloned().collect();
+            (it.term, it.obstacle, it.checkpoint, it.asynchronous_subscriptions, standbys)
         };
         // Less is the test commits themselves.
         let has_lag = |it: &Health| it.replayed.values().any(|lsn| lsn.behind(it.flushed) > 1024);

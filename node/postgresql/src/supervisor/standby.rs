@@ -10,7 +10,9 @@ use tasuki_core::postgresql::{
     synchronous::NOBODY,
 };
 
-use super::{Background, HURRIED_INTERVAL, INTERVAL, Instance, RETRY_DELAY, SLOW_INTERVAL, Timer};
+use super::{
+    Background, HURRIED_INTERVAL, INTERVAL, Instance, RETRY_DELAY, SLOW_INTERVAL, Timer, logical_slots,
+};
 use crate::{
     Error, Result, fail, files,
     peers::{self, FOR_REJOIN, Peer},
@@ -197,6 +199,10 @@ impl Follower {
             instance.postgres.drop_slots_of_former_primary()?;
             let health = instance.snapshot.health.clone().filter(|health| health.term == record.term);
             instance.postgres.advance_slots(&health.unwrap_or_default().slots, seen.replayed)?;
+        }
+        // The slots of a former primary are no copies.
+        if !instance.postgres.file(InData::Demoted).exists() {
+            logical_slots::report_copies(instance, record.term)?;
         }
         let (request, switchover) = (instance.snapshot.checkpoint, &mut self.switchover);
         if switchover.0.replace(request).is_some_and(|before| before != request) {

@@ -64,6 +64,14 @@ pub enum Hazard {
         member: ResourceName,
         server: ServerName,
     },
+    /// A database would be promoted on a server that has no copy of a logical slot.
+    #[doc(hidden)]
+    LosesSlot {
+        group: GroupName,
+        server: ServerName,
+        database: ResourceName,
+        slot: String,
+    },
 }
 
 display_stable!(Hazard);
@@ -113,6 +121,15 @@ impl Worded for Hazard {
                     member,
                     server,
                     group
+                )
+            }
+            Self::LosesSlot { server, database, slot, .. } => {
+                sentence!(
+                    wording,
+                    "{database} would lose its logical slot {slot}, because {server} has no usable copy of it (TSK-1972)",
+                    database,
+                    slot,
+                    server
                 )
             }
             Self::Rejected { group, server, rejection } => {

@@ -1,6 +1,6 @@
 //! Judges an operator's request before it is proposed: would it lose a quorum that something needs, stop a group that
 //! it does not name, move a group to a replica that is known to differ or to a server that is not ready, repeat a stop that
-//! has failed, or miss its aim?
+//! has failed, lose a logical replication slot, or miss its aim?
 //!
 //! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
 //! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
@@ -15,9 +15,9 @@ use super::{
 use crate::{
     config::{GroupConfig, instances::resource_of},
     ids::{GroupName, ServerName},
-    internal::{non_critical::unstoppable_members, rehearsal::Readiness},
+    internal::{logical_slots, non_critical::unstoppable_members, rehearsal::Readiness},
     placement::{board::Board, constraint::Rejection},
-    registry::{Command, Refusal, State},
+    registry::{Command, Refusal, State, postgresql::Database},
 };
 
 /// The judgement of a request.
@@ -56,7 +56,9 @@ pub fn assess(snapshot: &ClusterSnapshot, commands: Vec<Command>) -> Assessment 
     };
     let (commands, trial) = match &commands[..] {
         [Command::MoveGroup { group, to: None, force }]
-            if !trial.missed_aims().is_empty() || !trial.unready_starts().is_empty() =>
+            if !trial.missed_aims().is_empty()
+                || !trial.unready_starts().is_empty()
+                || !trial.lost_slots().is_empty() =>
         {
             other_destination(snapshot, group, *force).unwrap_or((commands, trial))
         }
@@ -174,6 +176,7 @@ impl<'a> Trial<'a> {
         side_effects.extend(self.moves_to_differing_replicas());
         side_effects.extend(self.unready_starts());
         side_effects.extend(self.failing_stops());
+        side_effects.extend(self.lost_slots());
         if hazards.is_empty() && side_effects.is_empty() {
             return hazards;
         }
@@ -186,7 +189,9 @@ impl<'a> Trial<'a> {
         side_effects.retain(|hazard| match hazard {
             Hazard::Stops { group, .. } => baseline.online.contains_key(group),
             Hazard::Restarts { group, .. } => !interrupted.contains(group),
-            Hazard::ReplicasDiffer { group, server, .. } => baseline.online.get(group) != Some(server),
+            Hazard::ReplicasDiffer { group, server, .. } | Hazard::LosesSlot { group, server, .. } => {
+                baseline.online.get(group) != Some(server)
+            }
             Hazard::NotReady(finding) => !finding.groups.iter().any(|group| interrupted.contains(group)),
             Hazard::MemberDoesNotStop { group, .. } => !self.is_released(group, &baseline),
             _ => true,
@@ -250,6 +255,27 @@ impl<'a> Trial<'a> {
                 volume: name.clone(),
             })
         })
+    }
+
+    /// The logical slots that a database would leave behind on a server that is still up.
+    fn lost_slots(&self) -> Vec<Hazard> {
+        let state = &self.snapshot.state;
+        let could_stay =
+            |database: &Database| state.presence(&database.record.primary).is_some_and(|it| it.up);
+        let promoters = state.databases().filter(|(_, it)| could_stay(it));
+        let groups: BTreeSet<_> = promoters.filter_map(|(name, _)| state.promoter(name.as_str())).collect();
+        let mut hazards = Vec::new();
+        for (group, server) in self.end.online.iter().filter(|(group, _)| groups.contains(group)) {
+            hazards.extend(logical_slots::lost_by_move(state, group, server).map(|(database, slot)| {
+                Hazard::LosesSlot {
+                    group: group.clone(),
+                    server: server.clone(),
+                    database: database.clone(),
+                    slot: slot.to_owned(),
+                }
+            }));
+        }
+        hazards
     }
 
     /// The running groups that would start again on a server that is not ready for them. A rehearsal says nothing about

@@ -135,3 +135,25 @@ fn a_database_keeps_its_newest_record_and_its_positions_stay_out_of_the_history(
     assert_eq!(fixture.state.database("pg").and_then(|it| it.record.position).map(|it| it.lsn.0), Some(0x20));
     assert_eq!(fixture.state.history.back().cloned(), last);
 }
+
+#[test]
+fn a_lost_slot_is_an_alert_until_its_loss_is_accepted() {
+    let mut fixture = with_database();
+    let active = |fixture: &Fixture| fixture.state.alerts.lasting.iter().any(|it| it.kind == "slot-lost");
+    fixture.ok(note("pg-sync:1:1", None, Some("primary=kiki standbys=lala term=1 origin=kiki-1"), false));
+    for (value, is_active) in
+        [(Some("on=kiki@1"), false), (Some("lost"), true), (Some("on=kiki@1 lost"), true), (None, false)]
+    {
+        fixture.ok(note("pg-slot:cdc", None, value, false));
+        assert_eq!(active(&fixture), is_active, "{value:?}");
+    }
+}
+
+#[test]
+fn r54_a_backup_marks_the_records_of_its_databases() {
+    let mut fixture = with_database();
+    fixture.ok(note("pg-sync:1:1", None, Some("primary=kiki standbys=lala term=1 origin=kiki-1"), false));
+    let is_marked = |state: &State| state.database("pg").unwrap().record.is_from_backup;
+    assert!(!is_marked(&fixture.state));
+    assert!(is_marked(&fixture.state.clone().long_after(fixture.state.last_raft_id)));
+}
