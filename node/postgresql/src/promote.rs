@@ -186,6 +186,10 @@ fn finish(postgres: &mut Postgres<'_>, record: &Record, members: &Members) -> Re
     let others = members.keys().filter(|server| **server != record.primary).cloned().collect();
     let setting = postgres.parameters.policy.setting(&record.standbys, &others, record.term);
     postgres.configure(&[("synchronous_standby_names", &setting)])?;
+    // Its history is the recorded one now, and its copies must not take it for another.
+    if postgres.identity()?.has_forgotten_commits(record) {
+        files::remove(&postgres.file(InData::AcknowledgedIn))?;
+    }
     for file in [InData::RecoverySignal, InData::Demoted, InData::FromBackup] {
         files::remove(&postgres.file(file))?;
     }

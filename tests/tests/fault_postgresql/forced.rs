@@ -2,7 +2,7 @@
 
 use tasuki_tests::hosts::SERVERS;
 
-use super::stage::Stage;
+use super::stage::{Stage, until};
 
 #[test]
 fn r54_a_permission_to_promote_ends_when_another_primary_has_served() {
@@ -30,6 +30,31 @@ fn r54_a_permission_to_promote_ends_when_another_primary_has_served() {
     instance("start");
     stage.await_status(behind, "it may lack commits");
     assert!(!stage.directory(behind).join("force-promotion").exists());
+}
+
+/// A standby has noted a term that the record marks as forgotten, as after the forced recovery of an outdated server.
+#[test]
+fn r55_a_replica_from_a_forgotten_term_waits_for_the_operator_although_its_positions_fit() {
+    let Some(stage) = Stage::start("") else { return };
+    let primary = stage.primary();
+    let [stranger, innocent] = Stage::others(primary);
+    stage.write_and_record();
+    let note = |server| stage.directory(server).join("data/tasuki.acknowledged-in");
+    until("the noted terms", || note(stranger).exists() && note(innocent).exists());
+    stage.stop();
+    let noted = std::fs::read_to_string(note(stranger)).unwrap();
+    let (epoch, term) = noted.trim().split_once(':').unwrap();
+    std::fs::write(note(stranger), format!("{epoch}:{}", term.parse::<u64>().unwrap() + 1)).unwrap();
+    stage.restore_record(&format!("forgotten={term}:{epoch} {}", stage.record()));
+
+    stage.tasuki("resource start pg");
+    stage.await_status(primary, "has every commit");
+    stage.tasuki(&format!("group start db --on {}", SERVERS[primary]));
+    stage.await_status(innocent, "synchronous standby of");
+    stage.write_and_record();
+    stage.await_status(stranger, "split brain");
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[stranger]));
+    stage.check_rows();
 }
 
 #[test]

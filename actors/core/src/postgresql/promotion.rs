@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Record, join,
+    record::TermId,
     wal::{History, Position},
 };
 use crate::ids::ServerName;
@@ -38,6 +39,8 @@ pub struct Replica {
     pub has_minimal_wal: bool,
     /// The latest recorded position that it was seen to contain.
     pub acknowledged: Option<Position>,
+    /// The term of the record with that position. Earlier versions did not note it.
+    pub acknowledged_in: Option<TermId>,
     /// The primary's position when this copy replaced another, which may have confirmed commits up to there.
     pub inherited: Option<Position>,
 }
@@ -57,6 +60,7 @@ impl Replica {
             is_forced: false,
             has_minimal_wal: false,
             acknowledged: None,
+            acknowledged_in: None,
             inherited: None,
         }
     }
@@ -74,6 +78,19 @@ impl Replica {
     pub fn contains(&self, record: &Record) -> bool {
         let contains = |history: &History| record.position.is_none_or(|position| history.contains(position));
         self.belongs_to(record) && self.history.as_ref().is_some_and(contains)
+    }
+
+    /// Whether it has commits from a term that a forced recovery of the cluster has forgotten. Positions then prove
+    /// nothing, because another history may have the same timelines.
+    #[must_use]
+    pub fn has_forgotten_commits(&self, record: &Record) -> bool {
+        self.acknowledged.is_some() && self.acknowledged_in.is_some_and(|term| record.has_forgotten(term))
+    }
+
+    /// Whether its WAL is the recorded history, up to the recorded position at least.
+    #[must_use]
+    pub fn is_current(&self, record: &Record) -> bool {
+        self.contains(record) && !self.is_restored && !self.has_forgotten_commits(record)
     }
 
     /// Its inherited position, until it has reached that or a later timeline. A promotion keeps every acknowledged
@@ -290,6 +307,7 @@ pub fn begin(before: Option<&Record>, replica: &Replica, epoch: u64, term: u64, 
             None => replica.history.as_ref().map(|history| history.end),
         },
         is_from_backup: false,
+        forgotten: continued.map(|before| before.forgotten.clone()).unwrap_or_default(),
     }
 }
 

@@ -32,9 +32,63 @@ pub struct Record {
     pub position: Option<Position>,
     /// It was restored from a backup of the registry, so it says nothing about the commits since.
     pub is_from_backup: bool,
+    /// One entry for each forced recovery of the cluster since this origin began.
+    pub forgotten: Vec<ForgottenTerms>,
+}
+
+/// Identifies the term of one primary, also across a forced recovery of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TermId {
+    epoch: u64,
+    term: u64,
+}
+
+impl TermId {
+    /// Parses the result of [`TermId::encode`].
+    #[must_use]
+    pub fn decode(text: &str) -> Option<Self> {
+        pair(text.trim()).map(|(epoch, term)| Self { epoch, term })
+    }
+
+    #[must_use]
+    pub fn encode(self) -> String {
+        format!("{}:{}", self.epoch, self.term)
+    }
+}
+
+/// The terms that other servers may have begun while the survivor of a forced recovery was cut off. The recovered
+/// cluster does not know their timelines, and may use the same numbers again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ForgottenTerms {
+    /// The last term that the survivor knew.
+    after_term: u64,
+    /// The recovered cluster uses only higher epochs.
+    last_epoch: u64,
+}
+
+/// Parses `1:2`.
+fn pair(text: &str) -> Option<(u64, u64)> {
+    let (first, second) = text.split_once(':')?;
+    Some((first.parse().ok()?, second.parse().ok()?))
 }
 
 impl Record {
+    #[must_use]
+    pub fn term_id(&self) -> TermId {
+        TermId { epoch: self.epoch, term: self.term }
+    }
+
+    /// The record after a forced recovery of the cluster, whose epochs continue above `last_epoch`.
+    #[must_use]
+    pub(crate) fn after_recovery(mut self, last_epoch: u64) -> Self {
+        self.forgotten.push(ForgottenTerms { after_term: self.term, last_epoch });
+        self
+    }
+
+    pub(super) fn has_forgotten(&self, id: TermId) -> bool {
+        self.forgotten.iter().any(|terms| id.term > terms.after_term && id.epoch <= terms.last_epoch)
+    }
+
     #[must_use]
     pub fn order(&self) -> (u64, u64) {
         (self.epoch, self.sequence)
@@ -66,7 +120,9 @@ impl Record {
     #[must_use]
     pub fn encode(&self) -> String {
         let Self { primary, term, origin, .. } = self;
+        let forgotten = self.forgotten.iter().map(|it| format!("{}:{}", it.after_term, it.last_epoch));
         let optional = [
+            (!self.forgotten.is_empty()).then(|| format!(" forgotten={}", join(forgotten, ","))),
             self.replaces.as_ref().map(|origin| format!(" replaces={origin}")),
             self.system.map(|system| format!(" system={system}")),
             self.timeline.map(|timeline| format!(" timeline={timeline}")),
@@ -84,12 +140,13 @@ impl Record {
     #[must_use]
     pub fn decode<'a>(name: &'a str, value: &str) -> Option<(&'a str, Self)> {
         let (resource, order) = name.rsplit_once("-sync:")?;
-        let (epoch, sequence) = order.split_once(':')?;
+        let (epoch, sequence) = pair(order)?;
         let fields = fields(value);
         let standbys = fields.get("standbys")?.split(',').filter(|name| !name.is_empty());
+        let forgotten = fields.get("forgotten").into_iter().flat_map(|list| list.split(',')).filter_map(pair);
         let record = Self {
-            epoch: epoch.parse().ok()?,
-            sequence: sequence.parse().ok()?,
+            epoch,
+            sequence,
             term: fields.get("term")?.parse().ok()?,
             origin: (*fields.get("origin")?).to_owned(),
             replaces: fields.get("replaces").map(|origin| (*origin).to_owned()),
@@ -99,6 +156,9 @@ impl Record {
             timeline: fields.get("timeline").and_then(|number| number.parse().ok()),
             position: fields.get("position").and_then(|position| Position::decode(position)),
             is_from_backup: fields.get("source") == Some(&"backup"),
+            forgotten: forgotten
+                .map(|(after_term, last_epoch)| ForgottenTerms { after_term, last_epoch })
+                .collect(),
         };
         Some((resource, record))
     }

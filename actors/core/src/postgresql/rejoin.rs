@@ -67,8 +67,9 @@ pub fn next(record: &Record, replica: &Replica, recovery: Recovery, upstream: &U
         return Step::Wait("the primary's history is not the recorded one");
     }
     if let Some(position) = only_here(record, replica, primary) {
+        let lacks = if replica.has_forgotten_commits(record) { "may lack" } else { "lacks" };
         return Step::Ask(format!(
-            "split brain: it has acknowledged commits up to {position}, which {} lacks (TSK-1967)",
+            "split brain: it has acknowledged commits up to {position}, which {} {lacks} (TSK-1967)",
             record.primary
         ));
     }
@@ -92,7 +93,7 @@ pub fn next(record: &Record, replica: &Replica, recovery: Recovery, upstream: &U
     }
 }
 
-/// The end of the acknowledged commits that the replica has and the primary lacks.
+/// The end of the acknowledged commits that the replica has, unless the primary is known to have them too.
 fn only_here(record: &Record, replica: &Replica, primary: &History) -> Option<Position> {
     let position = replica.acknowledged.filter(|_| replica.has_data)?;
     // The operator has accepted this loss, or has promoted it by hand.
@@ -102,6 +103,7 @@ fn only_here(record: &Record, replica: &Replica, primary: &History) -> Option<Po
     let agrees =
         |own: &History| own.end.timeline < position.timeline || primary.agrees_with(own, position.timeline);
     let is_shared = replica.belongs_to(record)
+        && !replica.has_forgotten_commits(record)
         && primary.contains(position)
         && replica.history.as_ref().is_none_or(agrees);
     (!is_shared).then_some(position)

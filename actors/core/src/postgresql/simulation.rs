@@ -9,6 +9,7 @@ use proptest::prelude::*;
 
 use super::{
     Record, Replica, promotion,
+    record::TermId,
     rejoin::{self, Recovery, Upstream},
     synchronous::{NOBODY, Policy, Sample, Sender, application_name, awaited_by},
     wal::{History, Lsn, Position},
@@ -25,6 +26,7 @@ struct Disk {
     timeline: u32,
     /// The recorded position that it has noted, and the commits up to there.
     noted: Option<(Position, Vec<u64>)>,
+    noted_in: Option<TermId>,
 }
 
 #[derive(Debug)]
@@ -106,7 +108,8 @@ impl World {
     fn replica(&self, at: usize) -> Replica {
         let (origin, history) = (Some("kiki-1".to_owned()), Some(self.history(at)));
         let acknowledged = self.disks[at].noted.as_ref().map(|(position, _)| *position);
-        Replica { has_data: true, origin, history, acknowledged, ..Replica::empty(NAMES[at].into()) }
+        let (acknowledged_in, empty) = (self.disks[at].noted_in, Replica::empty(NAMES[at].into()));
+        Replica { has_data: true, origin, history, acknowledged, acknowledged_in, ..empty }
     }
 
     /// What another server can see of it.
@@ -124,13 +127,15 @@ impl World {
     }
 
     fn copy_wal(&mut self, from: usize, to: usize) {
-        self.disks[to] = Disk { noted: self.disks[to].noted.take(), ..self.disks[from].clone() };
+        let (noted, noted_in) = (self.disks[to].noted.take(), self.disks[to].noted_in);
+        self.disks[to] = Disk { noted, noted_in, ..self.disks[from].clone() };
     }
 
     fn note(&mut self, at: usize) {
         let (replica, (record, commits)) = (self.replica(at), &self.record);
-        if replica.contains(record) && record.position > replica.acknowledged {
+        if replica.is_current(record) && record.position > replica.acknowledged {
             self.disks[at].noted = record.position.map(|position| (position, commits.clone()));
+            self.disks[at].noted_in = Some(record.term_id());
         }
     }
 
@@ -205,6 +210,7 @@ impl World {
             record.standbys = self.policy.choose(promotion::retained(record, &own, &peers), &record.standbys);
             self.setting = self.policy.setting(&record.standbys, &Self::others(at), record.term);
             (self.primary, self.committed) = (Some(at), None);
+            self.disks[at].noted_in.take_if(|term| self.record.0.has_forgotten(*term));
         }
         Some(())
     }
@@ -226,12 +232,7 @@ impl World {
             rejoin::Step::Rewind(_) | rejoin::Step::Rebuild(_) => {
                 let noted =
                     own.noted.as_ref().map(|(_, commits)| commits).filter(|it| own.wal.starts_with(it));
-                let is_twin =
-                    own.forks == self.disks[primary].forks && own.timeline == self.disks[primary].timeline;
-                assert!(
-                    noted.is_none_or(|noted| wal.starts_with(noted)) || is_twin,
-                    "noted commits are discarded"
-                );
+                assert!(noted.is_none_or(|noted| wal.starts_with(noted)), "noted commits are discarded");
                 (self.disks[at], self.follows[at]) = (self.disks[primary].clone(), true);
             }
             step => assert_eq!(restores, Restores::DisksAndRegistry, "{step:?}"),
@@ -267,7 +268,7 @@ impl World {
             }
             (Step::BackUpRegistry, _) => self.backup = self.record.clone(),
             (Step::RestoreRegistry, None) if restores == Restores::DisksAndRegistry => {
-                self.record = self.backup.clone()
+                self.record = (self.backup.0.clone().after_recovery(self.clock), self.backup.1.clone());
             }
             _ => {}
         }
@@ -315,6 +316,22 @@ fn r54_a_recent_snapshot_is_promoted_only_after_a_peer_has_recovered() {
     assert!(world.disks[1].wal.len() < acknowledged.len());
     [Replay(2), Promote(1, 3)].into_iter().for_each(|step| world.take(step, Restores::Disks));
     assert!(world.primary == Some(1) && world.disks[1].wal.starts_with(&acknowledged));
+}
+
+/// The restored registry does not know momo's timeline 2, and lala begins another one at the same position.
+#[test]
+fn r55_commits_on_a_timeline_whose_number_is_used_again_are_not_rewound() {
+    use Step::{Boot, Commit, Crash, Promote, Reconcile, Rejoin, RestoreRegistry};
+    let mut world = World::new(Policy::default());
+    let forgotten = [Promote(2, 3), Reconcile(true), Reconcile(false), Commit, Crash(2), RestoreRegistry];
+    let recovered =
+        [Promote(1, 2), Promote(0, 3), Commit, Commit, Commit, Reconcile(true), Boot(2), Reconcile(true)];
+    for step in [&forgotten[..], &recovered].concat() {
+        world.take(step, Restores::DisksAndRegistry);
+    }
+    let commits = world.disks[2].wal.clone();
+    world.take(Rejoin(2), Restores::DisksAndRegistry);
+    assert_eq!((world.primary, &world.disks[2].wal, world.follows[2]), (Some(0), &commits, false));
 }
 
 proptest! {

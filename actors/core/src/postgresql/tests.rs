@@ -14,6 +14,7 @@ use super::{
     hba::{self, Access},
     health::{Health, Obstacle, Symptoms},
     promotion::{self, Census, Objection},
+    record::TermId,
     rejoin::{self, Recovery, Step, Upstream},
     settings::{self, Installation, Purpose},
     synchronous::{NOBODY, Policy, Sample, Sender, awaited_by},
@@ -476,4 +477,24 @@ fn r54_a_record_from_a_backup_proves_nothing_and_a_newer_copy_is_kept_whole() {
         !next.is_from_backup && !current("kiki", 900).belongs_to(&next),
         "only its own copies are rewound"
     );
+}
+
+#[test]
+fn r55_only_a_term_that_a_forced_recovery_has_missed_is_forgotten() {
+    let recovered = record().after_recovery(1000);
+    assert_eq!(Record::decode("pg-sync:3:9", &recovered.encode()).unwrap().1, recovered);
+    let promoted = promotion::begin(Some(&recovered), &current("lala", 250), 1001, TERM + 5, 3);
+    let history = history(&[(1, 100), (2, 250)], at(3, 900));
+    let primary = Upstream { history, oldest: Lsn(0), checkpoint_timeline: 3 };
+    let step = |noted_in: &Record, position| {
+        let acknowledged_in = TermId::decode(&noted_in.term_id().encode());
+        let own = replica("kiki", &[(1, 100), (2, 250)], at(3, 300));
+        let own = Replica { acknowledged: Some(position), acknowledged_in, ..own };
+        rejoin::next(&promoted, &own, Recovery::default(), &primary)
+    };
+    assert_eq!((step(&record(), at(2, 200)), step(&promoted, at(3, 300))), (Step::Follow, Step::Follow));
+    // The clock of the other servers may have been ahead of the survivor's, or behind it.
+    for term in [TERM + 1, TERM + 9] {
+        assert!(matches!(step(&Record { epoch: 4, term, ..record() }, at(3, 300)), Step::Ask(_)));
+    }
 }

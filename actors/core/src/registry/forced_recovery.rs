@@ -136,14 +136,18 @@ impl State {
     #[must_use]
     pub fn long_after(mut self, last: RaftId) -> Self {
         self.volumes.values_mut().for_each(|volume| volume.value.good.clear());
+        self.change_database_records(|record| Record { is_from_backup: true, ..record });
+        Self { last_raft_id: last, ..self }
+    }
+
+    fn change_database_records(&mut self, change: impl Fn(Record) -> Record) {
         let databases: Vec<_> =
             self.databases().map(|(name, it)| (it.record.name(name.as_str()), it.record)).collect();
         for (attribute, record) in databases {
             if let Some(item) = self.notes.get_mut(&attribute) {
-                item.value.cluster = Some(Record { is_from_backup: true, ..record }.encode());
+                item.value.cluster = Some(change(record).encode());
             }
         }
-        Self { last_raft_id: last, ..self }
     }
 
     /// The highest epoch in this registry or on the disks.
@@ -219,6 +223,8 @@ pub fn force_recovery(old: &State, survivor: &Survivor) -> Result<RecoveredRegis
         state.level = Some(level);
     }
     keep_desired_state(&mut state, old, me);
+    let last_epoch = state.retired_epoch.0;
+    state.change_database_records(|record| record.after_recovery(last_epoch));
     incidents::follow_recovery(&mut state, old, me, survivor.at);
     let generations = keep_volumes(&mut state, old, survivor);
     if let Some(change) = state.history.pop_back() {

@@ -97,7 +97,10 @@ impl State {
             return false;
         };
         if let Some((_, new)) = Record::decode(name, value) {
-            let rest = |record: Record| (record.is_confirmed(), Record { position: None, ..record });
+            // A member of an earlier version does not read `forgotten`, and must reach the same answer.
+            let rest = |record: Record| {
+                (record.is_confirmed(), Record { position: None, forgotten: Vec::new(), ..record })
+            };
             let new = rest(new);
             return self.records(resource).any(|old| rest(old) == new);
         }

@@ -9,6 +9,7 @@ use std::{
 use serde::Deserialize;
 use tasuki_core::postgresql::{
     Replica,
+    record::TermId,
     settings::{LIMITS, TARGETS},
     wal::{History, Lsn, Position},
 };
@@ -133,6 +134,8 @@ impl Postgres<'_> {
             replica.is_restored = self.file(InData::RecoverySignal).exists();
             replica.acknowledged =
                 files::read(&self.file(InData::Acknowledged))?.as_deref().and_then(Position::decode);
+            replica.acknowledged_in =
+                files::read(&self.file(InData::AcknowledgedIn))?.as_deref().and_then(TermId::decode);
             replica.inherited =
                 files::read(&self.file(InData::Inherited))?.as_deref().and_then(Position::decode);
             if (replica.origin.is_none() || replica.is_forced)

@@ -53,6 +53,8 @@ pub(crate) enum InData {
     RecoverySignal,
     Origin,
     Acknowledged,
+    /// The term in which that position was noted.
+    AcknowledgedIn,
     /// The position that a new copy must reach before its promotion.
     Inherited,
     /// It was the primary, and has followed no other since.
@@ -184,6 +186,7 @@ impl InData {
             Self::RecoverySignal => "recovery.signal",
             Self::Origin => "tasuki.origin",
             Self::Acknowledged => "tasuki.acknowledged",
+            Self::AcknowledgedIn => "tasuki.acknowledged-in",
             Self::Inherited => "tasuki.inherited",
             Self::Demoted => "tasuki.demoted",
             Self::FromBackup => "tasuki.from-backup",

@@ -81,7 +81,9 @@ impl Postgres<'_> {
                 primary.replica.origin.as_deref().unwrap_or_default(),
             )?;
             // They may describe the history before a forced promotion, or a restore to a target.
-            for file in [InData::Acknowledged, InData::RecoverySignal, InData::Demoted] {
+            for file in
+                [InData::Acknowledged, InData::AcknowledgedIn, InData::RecoverySignal, InData::Demoted]
+            {
                 files::remove(&new.join(file.name()))?;
             }
             return self.replace_with(&new, primary);

@@ -19,7 +19,7 @@ use std::{
 };
 
 use tasuki_agents::answer_probes;
-use tasuki_core::postgresql::{Record, promotion::FORBIDDEN_SCORE, record::Request, wal::Position};
+use tasuki_core::postgresql::{Record, Replica, promotion::FORBIDDEN_SCORE, record::Request};
 
 use self::{primary::Primary, standby::Follower};
 use crate::{
@@ -356,13 +356,20 @@ impl Instance<'_> {
         Ok(())
     }
 
-    /// Notes beside the data that it contains an acknowledged position (R55).
-    fn acknowledge(&mut self, noted: Option<Position>, position: Option<Position>) {
+    /// Notes beside the data that it contains the record's position (R55). The term is written first, so that a position
+    /// never seems to be from an earlier term than it is.
+    fn acknowledge(&mut self, replica: &Replica, record: &Record) {
         self.acknowledging.take();
-        if let Some(position) = position.filter(|_| position > noted) {
-            let file = self.postgres.file(InData::Acknowledged);
-            self.acknowledging.begin(Duration::ZERO, move || drop(files::write(&file, &position.encode())));
-        }
+        let Some(position) = record.position.filter(|_| record.position > replica.acknowledged) else {
+            return;
+        };
+        let term = Some(record.term_id()).filter(|term| replica.acknowledged_in != Some(*term));
+        let term = term.map(|term| (self.postgres.file(InData::AcknowledgedIn), term.encode()));
+        let notes = term.into_iter().chain([(self.postgres.file(InData::Acknowledged), position.encode())]);
+        self.acknowledging.begin(Duration::ZERO, move || {
+            let _the_next_round_repeats_it =
+                notes.into_iter().try_for_each(|(file, text)| files::write(&file, &text).map(drop));
+        });
     }
 
     /// `loaded` is the time at which PostgreSQL last read its configuration.

@@ -355,8 +355,9 @@ impl Primary {
         if is_due {
             self.publish.set(SLOW_INTERVAL);
         }
-        let recorded = instance.snapshot.record().and_then(|record| record.position);
-        instance.acknowledge(instance.postgres.identity()?.acknowledged, recorded);
+        if let Some(recorded) = instance.snapshot.record().cloned() {
+            instance.acknowledge(&instance.postgres.identity()?, &recorded);
+        }
         Ok(())
     }
 }

@@ -394,8 +394,8 @@ fn publish(
     let (objection, score) =
         (promotion::eligible(record, replica, census).err(), promotion::score(record, replica, census));
     instance.set_score(score)?;
-    if let Some(record) = record.filter(|record| replica.contains(record) && !replica.is_restored) {
-        instance.acknowledge(replica.acknowledged, record.position);
+    if let Some(record) = record.filter(|record| replica.is_current(record)) {
+        instance.acknowledge(replica, record);
         if promotion::up_to_date(record, replica).is_ok() {
             files::remove(&instance.postgres.marker(Marker::ForcePromotion))?;
         }

@@ -157,3 +157,21 @@ fn r54_a_backup_marks_the_records_of_its_databases() {
     assert!(!is_marked(&fixture.state));
     assert!(is_marked(&fixture.state.clone().long_after(fixture.state.last_raft_id)));
 }
+
+#[test]
+fn r55_a_forced_recovery_notes_which_terms_of_a_database_it_may_have_missed() {
+    use crate::registry::forced_recovery::{Survivor, force_recovery};
+    let mut fixture = with_database();
+    fixture.ok(note("pg-sync:1:1", None, Some("primary=kiki standbys=lala term=1 origin=kiki-1"), false));
+    let survivor = Survivor {
+        server: "lala".into(),
+        lineage: Lineage::new("history-2"),
+        author: Author::Operator("mei".into()),
+        at: WallTime(500),
+        disks: BTreeMap::new(),
+        by_word: std::collections::BTreeSet::new(),
+    };
+    let state = force_recovery(&fixture.state, &survivor).unwrap().state;
+    let record = state.database("pg").unwrap().record.encode();
+    assert!(record.ends_with(&format!(" forgotten=1:{}", state.retired_epoch.0)), "{record}");
+}
