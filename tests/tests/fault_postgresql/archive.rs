@@ -185,6 +185,32 @@ fn a_standby_archives_a_new_timeline_but_no_placeholder_over_a_real_history() {
     }
 }
 
+/// The files are put there as the WAL receiver does when it follows a new timeline before the agent has learnt of it.
+#[test]
+fn a_fetched_placeholder_does_not_block_the_archiver_of_a_standby() {
+    let Some(stage) = Stage::start(
+        "parameters = { archive_mode = \"always\", restore_command = \"cp ../archive/%f %p\", \
+         archive_command = \"mkdir -p ../archive; cp -n %p ../archive/%f; cmp %p ../archive/%f\" }",
+    ) else {
+        return;
+    };
+    let primary = stage.primary();
+    let [standby, _] = Stage::others(primary);
+    let placeholder = "# Skipped by Tasuki, because another promotion may have used this timeline.";
+    stage.sh(standby, "mkdir -p archive && printf real >archive/00000009.history");
+    stage.sh(standby, &format!("echo '{placeholder}' >data/pg_wal/00000009.history"));
+    stage.sh(standby, "touch data/pg_wal/archive_status/00000009.history.ready");
+    stage.write();
+    let segment = stage.sql(primary, "SELECT pg_walfile_name(pg_switch_wal() - 1)");
+    let archive = stage.directory(standby).join("archive");
+    until("the next segment in the archive", || {
+        // That wakes the archiver.
+        stage.sql(standby, "SELECT pg_reload_conf()");
+        archive.join(&segment).exists()
+    });
+    assert_eq!(fs::read_to_string(archive.join("00000009.history")).unwrap(), "real");
+}
+
 #[test]
 fn a_restore_on_an_earlier_timeline_leaves_the_history_of_a_later_one_in_the_archive() {
     let Some(stage) = Stage::form() else { return };

@@ -99,6 +99,24 @@ impl Postgres<'_> {
         Ok(())
     }
 
+    /// Takes back from the archiver each placeholder that the standby has fetched by itself. An `archive_command` that
+    /// refuses to overwrite the real file would otherwise block all archiving.
+    pub fn set_aside_fetched_placeholders(&self) -> Result<()> {
+        let (wal, spool) = (self.parameters.data.join("pg_wal"), spool(self.parameters));
+        let status = wal.join("archive_status");
+        for request in files::names(&status) {
+            let Some(name) = request.strip_suffix(".ready").filter(|name| timeline_of(name).is_some()) else {
+                continue;
+            };
+            // One that is in `unarchived/` already was given to an `archive_library` on purpose.
+            if is_placeholder(&wal.join(name)) && !spool.join(name).exists() {
+                files::copy_into(&wal.join(name), &spool)?;
+                files::remove(&status.join(&request))?;
+            }
+        }
+        Ok(())
+    }
+
     /// Lets a restore pass the skipped timelines that the archive lacks: recovery also looks for history files in
     /// `pg_wal`. `reserved` is the cluster's newest timeline.
     pub fn bridge_skipped_timelines(&self, reserved: u32) -> Result<()> {

@@ -196,6 +196,7 @@ impl Follower {
         }
         if self.slots.is_due() {
             self.slots.set(SLOW_INTERVAL);
+            instance.postgres.set_aside_fetched_placeholders()?;
             instance.postgres.drop_slots_of_former_primary()?;
             let health = instance.snapshot.health.clone().filter(|health| health.term == record.term);
             instance.postgres.advance_slots(&health.unwrap_or_default().slots, seen.replayed)?;
