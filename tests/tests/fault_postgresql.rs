@@ -2,6 +2,7 @@
 
 mod adoption;
 mod archive;
+mod balancer;
 mod damage;
 mod forced;
 mod logical;

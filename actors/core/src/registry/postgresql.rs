@@ -62,10 +62,12 @@ impl State {
         promoters.next().map(|(name, _)| name)
     }
 
-    /// The groups whose primary runs on `server` and does not commit.
+    /// The groups whose primary runs on `server` and does not commit. One that only has no free connection still
+    /// commits for the clients that are connected.
     pub fn obstructed_groups(&self, server: &ServerName) -> impl Iterator<Item = &GroupName> {
-        let obstructed =
-            self.databases().filter(move |(_, it)| it.record.primary == *server && it.obstacle().is_some());
+        let obstructed = self.databases().filter(move |(_, it)| {
+            it.record.primary == *server && it.obstacle().is_some_and(|why| why != Obstacle::Connections)
+        });
         obstructed.filter_map(|(resource, _)| self.promoter(resource.as_str()))
     }
 

@@ -87,7 +87,11 @@ impl Follower {
         }
         let lag = seen.lag(record.position);
         let address = followed.filter(|_| seen.is_streaming());
-        instance.readable.set(address.is_some() && lag <= instance.parameters.read_max_lag_bytes);
+        // Without a primary, the record's position stands still. With one, a standby that is cut off soon falls behind it.
+        let is_current = seen.standby.is_some() && !record.is_from_backup && seen.replica.is_current(record);
+        instance
+            .readable
+            .set((address.is_some() || is_current) && lag <= instance.parameters.read_max_lag_bytes);
         let is_requested = instance.postgres.marker(Marker::ForceRebuild).exists();
         let (primary, lag) = (&record.primary, lag >> 20);
         if let Some(address) = address.filter(|_| !is_requested && !seen.replica.is_forced) {

@@ -1,0 +1,40 @@
+//! What a load balancer sees on the health port and on `read_port`.
+
+use std::thread;
+
+use tasuki_tests::hosts::SERVERS;
+
+use super::stage::{DETECT, Stage, until};
+
+#[test]
+fn a_full_connection_pool_is_critical_but_leaves_the_health_port_open() {
+    let Some(stage) = Stage::start("parameters = { max_connections = 12 }") else { return };
+    let primary = stage.primary();
+    // Superusers, such as these sessions, may also use the three reserved connections.
+    let free = "SELECT 9 - count(*) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()";
+    let free = stage.sql(primary, free);
+    stage.sh(primary, &format!("for n in $(seq {free}); do psql -c 'SELECT pg_sleep(600)' postgres </dev/null >/dev/null 2>&1 & done"));
+    stage.await_status(primary, "max_connections is used up");
+    until("a critical check", || stage.check() == 2);
+    thread::sleep(DETECT);
+    assert_eq!(stage.http(primary, 8008), 200);
+}
+
+#[test]
+fn without_a_primary_only_a_standby_with_the_recorded_commits_serves_reads() {
+    let Some(mut stage) = Stage::start("read_port = 8009") else { return };
+    let primary = stage.primary();
+    let [current, outdated] = Stage::others(primary);
+    stage.tasuki(&format!("resource stop pg --on {}", SERVERS[outdated]));
+    stage.write_and_record();
+    stage.tasuki("group stop db");
+    stage.tasuki(&format!("resource stop pg --on {} --force", SERVERS[primary]));
+    stage.power_off(primary);
+    stage.tasuki(&format!("resource start pg --on {}", SERVERS[outdated]));
+    stage.await_status(outdated, "it may lack commits");
+    stage.await_status(current, "waiting for a primary");
+    until("a query", || stage.sh(outdated, "pg_isready || true").contains("accepting"));
+    thread::sleep(DETECT);
+    assert_eq!([current, outdated].map(|server| stage.http(server, 8009)), [200, 503]);
+    stage.check_rows_on(current);
+}
