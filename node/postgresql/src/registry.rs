@@ -18,7 +18,8 @@ use tasuki_core::{
         Record,
         health::Health,
         promotion::Census,
-        record::{Request, checkpoint_name, data_name},
+        record::{Request, checkpoint_name, data_name, wal_end_name},
+        wal::Position,
     },
     registry::{
         Level, State,
@@ -56,6 +57,7 @@ pub(crate) struct Snapshot {
     /// Of this server.
     pub score: Option<i64>,
     pub request: Option<Request>,
+    pub wal_end: Option<Position>,
 }
 
 impl Snapshot {
@@ -182,6 +184,7 @@ impl<'a> Registry<'a> {
             has_data: reports.map(|(server, report)| (server.clone(), report.value == "present")).collect(),
             score: of_server(score_name(resource)).and_then(|text| text.parse().ok()),
             request: of_server(Request::name(resource)).and_then(Request::decode),
+            wal_end: of_server(wal_end_name(resource)).and_then(Position::decode),
         })
     }
 
@@ -291,6 +294,10 @@ impl<'a> Registry<'a> {
 
     pub fn set_score(&mut self, score: Option<i64>) -> Result<()> {
         self.set_of_server(score_name(&self.parameters.resource), score.map(|score| score.to_string()))
+    }
+
+    pub fn set_wal_end(&mut self, end: Option<Position>) -> Result<()> {
+        self.set_of_server(wal_end_name(&self.parameters.resource), end.map(Position::encode))
     }
 
     pub fn report_data(&mut self, has_data: Option<bool>) -> Result<()> {

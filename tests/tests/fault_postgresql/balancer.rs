@@ -2,6 +2,7 @@
 
 use std::thread;
 
+use tasuki_core::postgresql::wal::Lsn;
 use tasuki_tests::hosts::SERVERS;
 
 use super::stage::{DETECT, Stage, until};
@@ -37,4 +38,12 @@ fn without_a_primary_only_a_standby_with_the_recorded_commits_serves_reads() {
     thread::sleep(DETECT);
     assert_eq!([current, outdated].map(|server| stage.http(server, 8009)), [200, 503]);
     stage.check_rows_on(current);
+
+    // A DBA who must choose a replica can compare them.
+    let position = |server: usize| {
+        let instance = stage.instances().into_iter().find(|it| it["server"] == SERVERS[server])?;
+        Some((instance["timeline"].as_u64()?, Lsn::parse(instance["position"].as_str()?)?))
+    };
+    until("both positions", || position(current).is_some() && position(outdated).is_some());
+    assert!(position(current) > position(outdated) && position(primary).is_none());
 }

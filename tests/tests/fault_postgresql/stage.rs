@@ -201,7 +201,7 @@ impl Stage {
         assert_eq!(self.primary(), to);
     }
 
-    fn instances(&self) -> Vec<serde_json::Value> {
+    pub fn instances(&self) -> Vec<serde_json::Value> {
         let status =
             serde_json::from_slice::<serde_json::Value>(&self.run("--json postgresql status pg").stdout);
         status.ok().and_then(|status| status["instances"].as_array().cloned()).unwrap_or_default()

@@ -201,6 +201,13 @@ pub fn checkpoint_name(resource: &str) -> String {
     format!("{resource}-checkpoint")
 }
 
+/// The per-server attribute with the end of a replica's WAL. It exists only while that replica stands still, because the
+/// primary reports the positions of those that stream.
+#[must_use]
+pub fn wal_end_name(resource: &str) -> String {
+    format!("{resource}-wal-end")
+}
+
 /// The per-server attribute that says whether a server has a database. It exists only until the first record.
 #[must_use]
 pub fn data_name(resource: &str) -> String {

@@ -6,6 +6,8 @@ use crate::{
     postgresql::{
         Record,
         health::{Health, Obstacle},
+        record::wal_end_name,
+        wal::Position,
     },
 };
 
@@ -69,6 +71,12 @@ impl State {
             it.record.primary == *server && it.obstacle().is_some_and(|why| why != Obstacle::Connections)
         });
         obstructed.filter_map(|(resource, _)| self.promoter(resource.as_str()))
+    }
+
+    /// Where the WAL of a replica ends, if it has said so. It does that while it has no primary to stream from.
+    #[must_use]
+    pub fn wal_end(&self, resource: &str, server: &ServerName) -> Option<Position> {
+        Position::decode(&self.notes.get(&wal_end_name(resource))?.value.servers.get(server)?.value)
     }
 
     pub(super) fn newest_record(&self, resource: &str) -> Option<Record> {

@@ -80,13 +80,17 @@ impl Database {
                     Role::Primary => Some(health.flushed),
                     _ => health.replayed.get(&server).copied(),
                 });
+                let is_running = group.state == GroupState::Online;
+                let own =
+                    state.wal_end(resource, &server).filter(|_| is_running && role == Role::Disconnected);
+                let timeline = position.and(record.as_ref().and_then(|record| record.timeline));
                 let detail =
                     group.resources.first().map(|it| it.detail.clone()).filter(|detail| !detail.is_empty());
                 Some(Instance {
-                    timeline: position.and(record.as_ref().and_then(|record| record.timeline)),
-                    position: position.map(|lsn| lsn.to_string()),
+                    timeline: timeline.or(own.map(|end| end.timeline)),
+                    position: position.or(own.map(|end| end.lsn)).map(|lsn| lsn.to_string()),
                     status: detail.unwrap_or_else(|| group.state.to_string()),
-                    is_running: group.state == GroupState::Online,
+                    is_running,
                     server,
                     role,
                     has_every_commit,

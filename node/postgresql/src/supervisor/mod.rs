@@ -19,7 +19,7 @@ use std::{
 };
 
 use tasuki_agents::answer_probes;
-use tasuki_core::postgresql::{Record, Replica, promotion::FORBIDDEN_SCORE, record::Request};
+use tasuki_core::postgresql::{Record, Replica, promotion::FORBIDDEN_SCORE, record::Request, wal::Position};
 
 use self::{primary::Primary, standby::Follower};
 use crate::{
@@ -343,6 +343,14 @@ impl Instance<'_> {
             self.snapshot.score = None;
             self.registry.set_score(Some(score))?;
             self.snapshot.score = Some(score);
+        }
+        Ok(())
+    }
+
+    fn set_wal_end(&mut self, end: Option<Position>) -> Result<()> {
+        if self.snapshot.wal_end != end {
+            self.registry.set_wal_end(end)?;
+            self.snapshot.wal_end = end;
         }
         Ok(())
     }

@@ -387,7 +387,7 @@ impl Follower {
     }
 }
 
-/// Publishes the promotion score, and returns what forbids a promotion.
+/// Publishes the promotion score and the end of its WAL, and returns what forbids a promotion.
 fn publish(
     instance: &mut Instance<'_>,
     record: Option<&Record>,
@@ -399,6 +399,9 @@ fn publish(
     let (objection, score) =
         (promotion::eligible(record, replica, census).err(), promotion::score(record, replica, census));
     instance.set_score(score)?;
+    // A failover is over sooner, and does not wait for this write.
+    let stands_still = !seen.is_streaming() && seen.unchanged >= SLOW_INTERVAL;
+    instance.set_wal_end(replica.history.as_ref().filter(|_| stands_still).map(|history| history.end))?;
     if let Some(record) = record.filter(|record| replica.is_current(record)) {
         instance.acknowledge(replica, record);
         if promotion::up_to_date(record, replica).is_ok() {
