@@ -3,6 +3,7 @@
 mod adoption;
 mod archive;
 mod balancer;
+mod choice;
 mod damage;
 mod forced;
 mod logical;

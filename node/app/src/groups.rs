@@ -100,6 +100,9 @@ impl App {
         because: String,
     ) -> Result<Accepted, AppError> {
         by.must_be(Role::Operator)?;
+        if let Some(to) = &to {
+            self.make_synchronous(by, &group, to).await;
+        }
         self.checkpoint_before_move(by, &group, to.as_ref()).await;
         self.propose_with_reason(by, Command::MoveGroup { group, to, force }, because).await
     }

@@ -1,4 +1,4 @@
-//! An operator's requests to the replicas of a PostgreSQL database, and the checkpoint before its switchover.
+//! An operator's requests to the replicas of a PostgreSQL database, and what precedes its switchover.
 
 mod status;
 
@@ -8,7 +8,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     internal::replica_requests::ReplicaRequest,
-    postgresql::record::{Request, checkpoint_name},
+    postgresql::record::{Request, checkpoint_name, destination_name},
     registry::{Command, Level, State},
 };
 use tokio::time::timeout;
@@ -18,6 +18,8 @@ use super::{App, AppError, Caller, Role, internal::database, wall_after};
 
 /// A switchover goes ahead after this time, and the shutdown then writes the rest.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(15);
+/// A destination that has not become synchronous in this time lags, and the move is refused.
+const SYNCHRONOUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl App {
     /// Allows the promotion of a replica that may lack commits. `accept_loss` must come from the operator.
@@ -64,6 +66,28 @@ impl App {
             database::check(ReplicaRequest { resource, server, request, accepts_loss }, &state, &groups)?;
         let (name, value) = (Request::name(resource.as_str()), Some(request.encode().into()));
         self.set_attribute(by, name, Some(server.clone()), value, true, read).await
+    }
+
+    /// Asks the group's primaries to choose `to` as a synchronous standby. The move itself checks whether they have.
+    pub(crate) async fn make_synchronous(&self, by: &Caller, group: &GroupName, to: &ServerName) {
+        let state = self.node.watch().borrow().clone();
+        for name in state.spare_standbys_on(group, to).map(ResourceName::as_str) {
+            let note = |value| Command::Note {
+                name: destination_name(name),
+                server: None,
+                value,
+                until_reboot: false,
+            };
+            if self.propose(by, note(Some(to.to_string()))).await.is_err() {
+                return;
+            }
+            let mut registry = self.node.watch();
+            let promotable =
+                registry.wait_for(|state| state.promotion_score(name, to).is_some_and(|score| score > 0));
+            let _the_move_says_why_not = timeout(SYNCHRONOUS_TIMEOUT, promotable).await.is_ok();
+            // A standby that is synchronous stays so.
+            let _a_leftover_is_only_a_preference = self.propose(by, note(None)).await;
+        }
     }
 
     /// Lets the group's primaries write their buffers while they still serve. A failure only makes the switchover longer.

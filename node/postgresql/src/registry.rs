@@ -13,12 +13,12 @@ use tasuki_core::{
     config::ServerConfig,
     ids::ServerName,
     internal::logical_slots::{Slot, SlotState},
-    placement::takers::can_fail_over,
+    placement::takers::{can_fail_over, unfit_servers},
     postgresql::{
         Record,
         health::Health,
         promotion::Census,
-        record::{Request, checkpoint_name, data_name, wal_end_name},
+        record::{Request, checkpoint_name, data_name, destination_name, wal_end_name},
         wal::Position,
     },
     registry::{
@@ -50,6 +50,7 @@ pub(crate) struct Snapshot {
     pub recorded_at: WallTime,
     pub health: Option<Health>,
     pub checkpoint: u64,
+    pub destination: Option<ServerName>,
     pub has_data: BTreeMap<ServerName, bool>,
     /// The servers that have yet to take a permission to be promoted.
     pub promotion_requests: Vec<ServerName>,
@@ -181,6 +182,7 @@ impl<'a> Registry<'a> {
             records,
             health: of_cluster(Health::name(resource)).and_then(Health::decode),
             checkpoint: of_cluster(checkpoint_name(resource)).and_then(|text| text.parse().ok()).unwrap_or(0),
+            destination: of_cluster(destination_name(resource)).map(ServerName::from),
             has_data: reports.map(|(server, report)| (server.clone(), report.value == "present")).collect(),
             score: of_server(score_name(resource)).and_then(|text| text.parse().ok()),
             request: of_server(Request::name(resource)).and_then(Request::decode),
@@ -249,6 +251,15 @@ impl<'a> Registry<'a> {
         let (state, resource) = (self.state()?, &self.parameters.resource);
         Ok(!self.is_unmanaged_in(&state)
             && state.promoter(resource).is_some_and(|group| can_fail_over(&state, group)))
+    }
+
+    /// The servers that could not take the primary's group.
+    pub fn unfit_servers(&mut self) -> Result<BTreeSet<ServerName>> {
+        let state = self.state()?;
+        Ok(state
+            .promoter(&self.parameters.resource)
+            .map(|group| unfit_servers(&state, group))
+            .unwrap_or_default())
     }
 
     /// Also above that of a write whose outcome is unknown, by this process or an earlier one.

@@ -3,7 +3,7 @@
 //! That answer errs towards yes. Promotion scores, pools and attributes may change only once that server is declared
 //! dead, so they are no obstacle here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     board::Board,
@@ -96,6 +96,17 @@ pub fn can_fail_over(state: &State, group: &GroupName) -> bool {
     let mut others = board.candidates(unit, StartEvent::Failover).into_iter().map(|(server, _)| server);
     obstacle(&board, unit, owner).is_none()
         && others.any(|other| other != owner && board.dependencies_hold(unit, other).is_ok())
+}
+
+/// The servers that a group may not use, or that cannot take it for now, whatever their promotion scores are.
+#[must_use]
+pub fn unfit_servers(state: &State, group: &GroupName) -> BTreeSet<ServerName> {
+    let board = Board::new(state, None);
+    let Some(unit) = board.snapshot.unit(group) else { return BTreeSet::new() };
+    let servers = board.snapshot.servers.iter().enumerate();
+    let unfit =
+        servers.filter(|(id, _)| board.check_listed(unit, *id).is_err() || is_ruled_out(&board, unit, *id));
+    unfit.map(|(_, server)| server.name.clone()).collect()
 }
 
 fn obstacle(board: &Board<'_>, unit: UnitId, silent: ServerId) -> Option<TakeoverObstacle> {

@@ -201,6 +201,12 @@ pub fn checkpoint_name(resource: &str) -> String {
     format!("{resource}-checkpoint")
 }
 
+/// The attribute that names the destination of a planned move, until the primary has made that standby synchronous.
+#[must_use]
+pub fn destination_name(resource: &str) -> String {
+    format!("{resource}-destination")
+}
+
 /// The per-server attribute with the end of a replica's WAL. It exists only while that replica stands still, because the
 /// primary reports the positions of those that stream.
 #[must_use]

@@ -22,6 +22,10 @@ pub struct Policy {
     pub max_lag_bytes: u64,
     /// `synchronous_commit = remote_apply`: a standby that does not replay holds up every commit.
     pub waits_for_replay: bool,
+    /// The servers that could not take the primary's group. Under a `limit`, they are chosen last.
+    pub unfit: BTreeSet<ServerName>,
+    /// The destination of a planned move. Under a `limit`, it is chosen first.
+    pub destination: Option<ServerName>,
 }
 
 /// A row of `pg_stat_replication`.
@@ -84,7 +88,7 @@ pub struct Change {
 }
 
 impl Policy {
-    /// The candidates that commits should wait for. Those that they wait for already come first.
+    /// The candidates that commits should wait for. Among equally useful ones, those that they wait for already come first.
     #[must_use]
     pub fn choose(
         &self,
@@ -92,7 +96,13 @@ impl Policy {
         awaited: &BTreeSet<ServerName>,
     ) -> BTreeSet<ServerName> {
         let mut candidates: Vec<_> = candidates.difference(&self.asynchronous).cloned().collect();
-        candidates.sort_by_key(|server| !awaited.contains(server));
+        candidates.sort_by_key(|server| {
+            (
+                self.destination.as_ref() != Some(server),
+                self.unfit.contains(server),
+                !awaited.contains(server),
+            )
+        });
         candidates.into_iter().take(self.limit.unwrap_or(usize::MAX)).collect()
     }
 
@@ -146,9 +156,11 @@ impl Policy {
         };
         let current = flushing.iter().filter(|(_, lag)| **lag <= self.max_lag_bytes);
         let mut chosen = self.choose(current.map(|(server, _)| server.clone()).collect(), &awaited);
-        // A slow promotion is better than none. So one standby that only flushes stays, until a better one is recorded.
-        if !self.waits_for_replay && !chosen.iter().any(is_proven) {
-            let useful = flushing.iter().filter(|(server, _)| chosen.is_empty() || is_proven(server));
+        // One standby stays until a better one is recorded, even if it only flushes: a slow promotion is better than none.
+        if !chosen.iter().any(is_proven) {
+            let harmless =
+                flushing.iter().filter(|(_, lag)| !self.waits_for_replay || **lag <= self.max_lag_bytes);
+            let useful = harmless.filter(|(server, _)| chosen.is_empty() || is_proven(server));
             let best =
                 useful.min_by_key(|(server, lag)| (!is_proven(server), !awaited.contains(*server), **lag));
             chosen.extend(best.map(|(server, _)| server.clone()));

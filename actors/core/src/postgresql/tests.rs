@@ -238,8 +238,10 @@ fn r55_a_replica_with_acknowledged_commits_that_the_primary_lacks_is_left_alone(
 }
 
 fn policy() -> impl Strategy<Value = Policy> {
-    (any::<bool>(), proptest::option::of(1..3_usize), subset(), any::<bool>()).prop_map(
-        |(require_standby, limit, asynchronous, waits_for_replay)| Policy {
+    (any::<bool>(), proptest::option::of(1..3_usize), subset(), any::<bool>(), subset(), subset()).prop_map(
+        |(require_standby, limit, asynchronous, waits_for_replay, unfit, destinations)| Policy {
+            unfit,
+            destination: destinations.first().cloned(),
             require_standby,
             limit,
             asynchronous,
@@ -322,6 +324,36 @@ fn the_last_standby_that_flushes_stays_recorded_however_far_its_replay_lags() {
         is("", ""),
         "commits would wait for the replay"
     );
+}
+
+#[test]
+fn a_limit_prefers_a_moves_destination_and_then_a_promotable_standby_without_a_gap() {
+    // The recorded standbys after each of three rounds, which begin with lala.
+    let rounds = |unfit: &str, destination: Option<&str>, waits_for_replay| {
+        let (unfit, destination) = (servers(unfit), destination.map(ServerName::from));
+        let policy = Policy { limit: Some(1), unfit, destination, waits_for_replay, ..Policy::default() };
+        let senders = ["lala", "momo"].map(|server| Sender {
+            name: format!("{server}@{TERM}"),
+            flushed: Lsn(100),
+            replayed: Lsn(100),
+        });
+        let (mut record, others) = (record(), servers("lala momo"));
+        let mut setting = policy.setting(&record.standbys, &others, TERM);
+        [(); 3].map(|()| {
+            let sample =
+                Sample { setting: &setting, is_enforced: true, flushed: Lsn(100), senders: &senders };
+            let change = policy.reconcile(&record, sample, &others);
+            (record.standbys, setting) = (change.record, change.setting);
+            super::join(&record.standbys, " ")
+        })
+    };
+    for waits_for_replay in [false, true] {
+        assert_eq!(rounds("lala", None, waits_for_replay), ["lala", "momo", "momo"]);
+        assert_eq!(rounds("", Some("momo"), waits_for_replay), ["lala", "momo", "momo"]);
+    }
+    for (unfit, destination) in [("", None), ("momo", None), ("lala momo", None), ("", Some("absent"))] {
+        assert_eq!(rounds(unfit, destination, false), ["lala"; 3]);
+    }
 }
 
 #[test]

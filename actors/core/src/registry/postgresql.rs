@@ -3,6 +3,7 @@
 use super::{Command, Level, State};
 use crate::{
     ids::{GroupName, ResourceName, ServerName},
+    placement::takers::unfit_servers,
     postgresql::{
         Record,
         health::{Health, Obstacle},
@@ -71,6 +72,24 @@ impl State {
             it.record.primary == *server && it.obstacle().is_some_and(|why| why != Obstacle::Connections)
         });
         obstructed.filter_map(|(resource, _)| self.promoter(resource.as_str()))
+    }
+
+    /// The databases of a group for which `server` streams, but is not synchronous because of `synchronous_standbys`.
+    /// There are none if that server could not take the group.
+    pub fn spare_standbys_on<'a>(
+        &'a self,
+        group: &'a GroupName,
+        server: &'a ServerName,
+    ) -> impl Iterator<Item = &'a ResourceName> {
+        let spare = self.databases().filter(move |(name, database)| {
+            let streams = database.health.as_ref().is_some_and(|health| health.lag(server).is_some());
+            streams
+                && !database.record.names(server)
+                && self.promoter(name.as_str()) == Some(group)
+                && self.definitions[*name].value.resource.kind.rotates_standby(server)
+                && !unfit_servers(self, group).contains(server)
+        });
+        spare.map(|(name, _)| name)
     }
 
     /// Where the WAL of a replica ends, if it has said so. It does that while it has no primary to stream from.

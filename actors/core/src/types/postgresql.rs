@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     config::{Cardinality, ResourceKind, TypedConfig, Value},
-    ids::NetworkName,
+    ids::{NetworkName, ServerName},
     postgresql::{hba, settings},
 };
 
@@ -300,16 +300,22 @@ impl ResourceKind {
         matches!(self.type_name(), POSTGRESQL | AGENT_TYPE)
     }
 
+    /// Whether the standby on `server` takes turns with others at being synchronous.
+    pub(crate) fn rotates_standby(&self, server: &ServerName) -> bool {
+        let is_excluded = |names: String| names.split([' ', ',']).any(|name| name == server.as_str());
+        self.agent_parameter("synchronous_standbys").is_some_and(|limit| !limit.is_empty())
+            && !self.agent_parameter("asynchronous").is_some_and(is_excluded)
+    }
+
     /// The network and the port of a PostgreSQL resource's replication.
     pub(crate) fn postgresql_port(&self) -> Option<(NetworkName, u16)> {
+        let port = self.agent_parameter("port").map_or(Some(DEFAULT_PORT), |port| port.parse().ok())?;
+        Some((self.agent_parameter("network")?.as_str().into(), port))
+    }
+
+    fn agent_parameter(&self, wanted: &str) -> Option<String> {
         let agent = self.clone().into_agent();
-        let parameter = |wanted: &str| {
-            ocf::parameters(agent.typed(AGENT_TYPE)?)
-                .find(|(name, _)| *name == wanted)
-                .map(|(_, value)| value)
-        };
-        let port = parameter("port").map_or(Some(DEFAULT_PORT), |port| port.parse().ok())?;
-        Some((parameter("network")?.as_str().into(), port))
+        ocf::parameters(agent.typed(AGENT_TYPE)?).find(|(name, _)| *name == wanted).map(|(_, value)| value)
     }
 
     /// A `postgresql` resource as a resource of its agent, and any other as it is.

@@ -6,6 +6,7 @@
 
 mod commits;
 mod logical_slots;
+mod preferences;
 mod primary;
 mod standby;
 

@@ -22,6 +22,7 @@ use super::{
     HURRIED_INTERVAL, Instance, SLOW_INTERVAL, Timer,
     commits::{Checkpoints, Occasion, TestCommits},
     logical_slots::SlotKeeper,
+    preferences::Preferences,
 };
 use crate::{Error, Result, Stopwatch, files, postgres::Marker};
 
@@ -99,6 +100,7 @@ pub(super) struct Primary {
     /// When positions are next written to the registry.
     publish: Timer,
     slots: SlotKeeper,
+    preferences: Preferences,
     asynchronous_subscriptions: u32,
     /// Why the replication role has not got its rights. They are granted once, so an operator can still revoke them.
     grant_failure: Option<Error>,
@@ -124,6 +126,7 @@ impl Primary {
             has_free_connections: false,
             publish: Timer::default(),
             slots: SlotKeeper::default(),
+            preferences: Preferences::default(),
             asynchronous_subscriptions: 0,
             grant_failure,
         })
@@ -223,6 +226,7 @@ impl Primary {
         self.publish(instance, record, health)?;
         instance.review_settings(&activity.loaded)?;
         tidy(instance)?;
+        self.preferences.review(instance)?;
         // A catalog may have to be read from the disk.
         if has_disk {
             self.review_logical_replication(instance, is_due)?;
@@ -295,7 +299,7 @@ impl Primary {
     ) -> Result<Record> {
         let others: BTreeSet<_> =
             instance.members.keys().filter(|server| **server != record.primary).cloned().collect();
-        let mut policy = instance.parameters.policy.clone();
+        let mut policy = self.preferences.policy(instance);
         policy.waits_for_replay = waits_for_replay;
         let change = policy.reconcile(&record, sample, &others);
         // Each process reads the files by itself. After a mistake that was saved during the reload, this session can show
