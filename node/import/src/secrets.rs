@@ -5,8 +5,9 @@ use std::{net::IpAddr, ops::Range};
 
 const SECRET_PARTS: [&str; 9] =
     ["passwd", "password", "passphrase", "secret", "token", "community", "apikey", "api_key", "api-key"];
-/// Keys with these endings say where a secret is.
-const INDIRECT_ENDINGS: [&str; 6] = ["file", "script", "path", "dir", "command", "cmd"];
+/// Keys with these endings say where a secret is, or how it is stored.
+const INDIRECT_ENDINGS: [&str; 7] =
+    ["file", "script", "path", "dir", "command", "cmd", "password_encryption"];
 /// A part of a program's name, and the option that precedes its password.
 const PASSWORD_OPTIONS: [(&str, &str); 12] = [
     ("curl", "-u"),

@@ -1,5 +1,6 @@
 //! Converts Patroni's configuration, one file for each member, into a `postgresql` resource and its group.
 
+mod parameters;
 #[cfg(test)]
 mod tests;
 
@@ -9,8 +10,7 @@ use std::{
     path::Path,
 };
 
-use tasuki_core::postgresql::settings;
-use toml::{Table, Value};
+use toml::Table;
 
 use crate::{
     ImportError, Kind, Location, Model, Section, Source,
@@ -22,21 +22,24 @@ const PASSWORD_FILE: &str = "/etc/tasuki/replication.password";
 /// Where Patroni keeps its state.
 const STORES: [&str; 8] =
     ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "raft", "namespace"];
-/// What needs no equivalent, because Tasuki does it anyway or derives it.
-const IMPLIED: [&str; 12] = [
-    "bootstrap.initdb",
-    "bootstrap.pg_hba",
-    "log",
-    "loop_wait",
-    "postgresql.authentication",
-    "postgresql.pgpass",
-    "postgresql.use_pg_rewind",
-    "postgresql.use_slots",
-    "postgresql.use_unix_socket",
-    "restapi",
-    "retry_timeout",
-    "ttl",
+/// The keys that need no equivalent, with the reason.
+const UNNEEDED: [(&str, &str); 11] = [
+    ("bootstrap.initdb", "the database exists already"),
+    ("bootstrap.pg_hba", "its lines are in the database's pg_hba.conf, which Tasuki keeps"),
+    ("log", "the agent logs to log/agent.log in `directory`"),
+    ("loop_wait", TIMING),
+    ("postgresql.authentication", "Tasuki creates a role of its own, and copies no password"),
+    ("postgresql.pgpass", "the password is in `password_file`"),
+    ("postgresql.use_pg_rewind", "Tasuki rewinds whenever that is possible"),
+    ("postgresql.use_unix_socket", "the agent always uses the socket"),
+    ("restapi", "`tasuki` and its gRPC API replace the REST API"),
+    ("retry_timeout", TIMING),
+    ("ttl", TIMING),
 ];
+const TIMING: &str = "the cluster's own heartbeats detect a failure";
+/// Directories of the system, in which the user `postgres` cannot write.
+const SYSTEM_DIRECTORIES: [&str; 10] =
+    ["/", "/home", "/media", "/mnt", "/opt", "/srv", "/usr/local", "/var", "/var/lib", "/var/opt"];
 
 pub(crate) fn is_patroni(source: &Source) -> bool {
     let has = |key: &str| source.text.lines().any(|line| line.starts_with(key));
@@ -46,6 +49,8 @@ pub(crate) fn is_patroni(source: &Source) -> bool {
 /// One member's file. Entries are removed as they are converted.
 struct Member {
     entries: Vec<Entry>,
+    /// The local values of parameters that Patroni takes only from the dynamic configuration.
+    ignored: Vec<Entry>,
     whole: Location,
 }
 
@@ -53,14 +58,16 @@ impl Member {
     /// The dynamic configuration comes first, so that the local one overrides it.
     fn read(source: &Source) -> Result<Self, ImportError> {
         let is_dynamic = |entry: &Entry| entry.path.starts_with(&["bootstrap".to_owned(), "dcs".to_owned()]);
-        let (mut entries, local): (Vec<_>, Vec<_>) = yaml::parse(source)?.into_iter().partition(is_dynamic);
+        let (mut entries, mut local): (Vec<_>, Vec<_>) =
+            yaml::parse(source)?.into_iter().partition(is_dynamic);
         entries.iter_mut().for_each(|entry| drop(entry.path.drain(..2)));
         let is_hba = |entry: &Entry| entry.path == ["postgresql", "pg_hba"];
         if local.iter().any(is_hba) {
             entries.retain(|entry| !is_hba(entry));
         }
+        let ignored = local.extract_if(.., |entry| parameters::is_only_dynamic(entry)).collect();
         entries.extend(local);
-        Ok(Self { entries, whole: source.line(0) })
+        Ok(Self { entries, ignored, whole: source.line(0) })
     }
 
     /// The entries at or below a dotted path, with that removed from theirs.
@@ -77,9 +84,12 @@ impl Member {
     }
 
     fn flag(&mut self, path: &str) -> bool {
-        self.take(path)
-            .is_some_and(|value| ["true", "on", "yes", "quorum"].contains(&value.to_lowercase().as_str()))
+        self.take(path).is_some_and(|value| is_on(&value))
     }
+}
+
+fn is_on(value: &str) -> bool {
+    ["true", "on", "yes", "quorum"].contains(&value.to_lowercase().as_str())
 }
 
 pub(crate) fn convert(sources: &[Source], model: &mut Model) -> Result<(), ImportError> {
@@ -186,7 +196,15 @@ fn resource(member: &mut Member, model: &mut Model) -> Section {
     section.set("bindir", bindir);
     if let Some(data) = member.take("postgresql.data_dir") {
         let parent = Path::new(&data).parent().map(|parent| parent.display().to_string());
-        section.set("directory", parent.unwrap_or_default());
+        let parent = parent.unwrap_or_default();
+        if SYSTEM_DIRECTORIES.contains(&parent.as_str()) {
+            let text = format!(
+                "`directory` is {parent}, but the user postgres must be able to write there; move the data to \
+                 {data}/data, and set `directory` to {data}"
+            );
+            model.unsupported(at.clone(), text);
+        }
+        section.set("directory", parent);
         section.set("data_directory", data);
     }
     for (key, path) in [
@@ -196,8 +214,13 @@ fn resource(member: &mut Member, model: &mut Model) -> Section {
         ("sslmode", "postgresql.authentication.replication.sslmode"),
         ("sslrootcert", "postgresql.authentication.replication.sslrootcert"),
     ] {
-        let value = member.take(path).filter(|value| key != "socket_directory" || value.starts_with('/'));
-        value.into_iter().for_each(|value| section.set(key, value.split(',').next().unwrap_or_default()));
+        match member.take(path) {
+            Some(value) if key == "socket_directory" && !value.starts_with('/') => {
+                model.note(at.clone(), format!("`{path}` is left out: `socket_directory` must be absolute"));
+            }
+            Some(value) => section.set(key, value.split(',').next().unwrap_or_default()),
+            None => {}
+        }
     }
     if section.get("user").is_some_and(|user| user.as_str() != Some("postgres")) {
         model.note(at.clone(), "`user` is both the superuser and the system user that runs PostgreSQL");
@@ -224,7 +247,7 @@ fn resource(member: &mut Member, model: &mut Model) -> Section {
     if !slots.is_empty() {
         section.set("slots", slots.join(" "));
     }
-    section.set("parameters", parameters(member, model));
+    section.set("parameters", parameters::convert(member, model));
     section
 }
 
@@ -242,21 +265,6 @@ fn physical_slots(member: &mut Member, model: &mut Model) -> Vec<String> {
         *slots.entry(name.clone()).or_insert(true) &= !is_logical;
     }
     slots.into_iter().filter(|(_, is_physical)| *is_physical).map(|(name, _)| name).collect()
-}
-
-fn parameters(member: &mut Member, model: &mut Model) -> Table {
-    // The standbys must reach it on every network.
-    let mut table = Table::from_iter([("listen_addresses".to_owned(), Value::from("*"))]);
-    let entries =
-        [member.take_all("postgresql.recovery_conf"), member.take_all("postgresql.parameters")].concat();
-    for Entry { path, value, at } in entries {
-        let name = path.join(".");
-        match settings::refusal(&name, &value) {
-            Some(why) => model.note(at, format!("the parameter {name} is left out: {why}")),
-            None => drop(table.insert(name, value.into())),
-        }
-    }
-    table
 }
 
 /// One section for all members. What may differ between servers goes to `per_server`.
@@ -286,14 +294,22 @@ fn merge(servers: &[String], resources: Vec<Section>, model: &mut Model) -> Sect
 
 /// Lists each section that is left out once, without its values.
 fn report_rest(member: &mut Member, model: &mut Model) {
-    IMPLIED.into_iter().for_each(|path| drop(member.take_all(path)));
-    if let Some(entry) = STORES.into_iter().flat_map(|store| member.take_all(store)).next() {
-        model.note(entry.at, "no separate consensus store is needed");
+    if let Some(entry) = member.take_all("restapi.certfile").pop() {
+        let text = "`restapi.certfile` is not converted: the health port has no TLS, so let the balancer check it with HTTP";
+        model.unsupported(entry.at, text);
+    }
+    let stores = STORES.map(|store| (store, "Tasuki has no separate consensus store"));
+    for (path, why) in UNNEEDED.into_iter().chain(stores) {
+        if let Some(entry) = member.take_all(path).into_iter().next() {
+            model.note(entry.at, format!("`{path}` is not needed: {why}"));
+        }
     }
     let mut seen = BTreeSet::new();
-    for entry in member.entries.drain(..).filter(|entry| entry.value != "false") {
+    for entry in member.entries.drain(..) {
         let key = entry.path.iter().take(2).cloned().collect::<Vec<_>>().join(".");
-        if seen.insert(key.clone()) {
+        if entry.value == "false" {
+            model.note(entry.at, format!("`{}` is off, and is left out", entry.path.join(".")));
+        } else if seen.insert(key.clone()) {
             let hint = match key.as_str() {
                 "postgresql.create_replica_methods" => "; set `create_standby` to the command",
                 "maximum_lag_on_failover" => "; only a standby with every commit is promoted",

@@ -80,6 +80,42 @@ fn the_members_files_become_one_resource() {
 }
 
 #[test]
+fn parameters_get_the_values_that_patroni_gives_postgresql() {
+    let dynamic = "        wal_keep_segments: 64\n        password_encryption: md5\n        work_mem: 4MB";
+    let file = |name, host| {
+        let local = "    max_connections: 100\n    max_wal_senders: 20\n    work_mem: 8MB";
+        member(name, host, "").replace("        work_mem: 4MB", dynamic).replace("    work_mem: 8MB", local)
+    };
+    let text = import(&[file("kiki", 85), file("lala", 86), file("momo", 87)], "").unwrap().text;
+    let typed = database(&text);
+    let names =
+        ["max_connections", "max_wal_senders", "wal_keep_segments", "wal_keep_size", "password_encryption"];
+    assert_eq!(
+        names.map(|name| typed.text(&format!("parameters.{name}"))),
+        ["200", "20", "", "1024MB", "md5"]
+    );
+    assert!(text.contains("Patroni ignores this max_wal_senders, but Tasuki uses it"), "{text}");
+}
+
+#[test]
+fn every_key_that_is_not_converted_is_named() {
+    let file = |name, host| {
+        member(name, host, "tags:\n  noloadbalance: false\nlog:\n  level: INFO\n")
+            .replace("8008\n", "8008\n  certfile: /etc/api.crt\n")
+            .replace("  dcs:\n", "  pg_hba: [host shop shop all md5]\n  dcs:\n")
+    };
+    let files = [file("kiki", 85), file("lala", 86), file("momo", 87)];
+    let text = import(&files, "").unwrap().text;
+    let keys = "tags.noloadbalance log restapi.certfile bootstrap.pg_hba ttl etcd3 postgresql.authentication postgresql.use_slots";
+    for key in keys.split(' ') {
+        assert_eq!(text.matches(&format!("`{key}`")).count(), 1, "{key} in {text}");
+    }
+    assert!(!text.contains("`directory` is"), "{text}");
+    let in_system = files.map(|file| file.replace("/var/lib/postgresql/15/", "/var/lib/"));
+    assert!(import(&in_system, "").unwrap().text.contains("`directory` is /var/lib,"));
+}
+
+#[test]
 fn one_file_asks_for_the_other_servers() {
     let file = [member("kiki", 85, "")];
     assert!(import(&file, "").unwrap().questions.iter().any(|question| question.key == "servers"));
