@@ -78,6 +78,21 @@ fn the_archive_has_no_gap_and_serves_a_late_standby_and_a_restore() {
     stage.check_rows();
 }
 
+/// The archive has the abandoned timeline's last segments, and none of the new timeline yet.
+#[test]
+fn standbys_that_are_made_from_a_backup_join_a_restored_primary() {
+    let Some(stage) = Stage::form() else { return };
+    let (archive, backups) = (stage.shared_directory("archive"), stage.shared_directory("backups"));
+    let backup = backups.join("base").display().to_string();
+    stage.begin(&format!("create_standby = \"cp -a {backup}/. $PGDATA\"\n{}", archive_settings(&archive)));
+    let server = stage.primary();
+    stage.sh(server, &format!("pg_basebackup -c fast -D backup && cp -a backup {backup}"));
+    stage.write();
+    delete_rows_and_unpack_backup(&stage, &archive, server);
+    stage.tasuki("resource start pg");
+    promote_restore(&stage, server);
+}
+
 /// The server loses its power when PostgreSQL has begun timeline 3, which no standby has seen.
 /// Returns the next primary.
 fn interrupt_promotion(stage: &mut Stage, failing: usize) -> usize {

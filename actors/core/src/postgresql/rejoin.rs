@@ -115,7 +115,9 @@ fn compare(own: &History, recovery: Recovery, upstream: &Upstream) -> Step {
     let Some(fork) = primary.end_of(timeline).filter(|_| primary.agrees_with(own, timeline)) else {
         return Step::Rebuild(format!("its timeline {timeline} is not in the primary's history"));
     };
-    let has_diverged = recovery.replayed > fork && !recovery.follows;
+    // One that follows may be ahead of the primary's answer. But it passes the end of an earlier timeline only by mistake:
+    // PostgreSQL reads that timeline's segments from the archive until the next one's first segment is there.
+    let has_diverged = recovery.replayed > fork && (!recovery.follows || timeline < primary.end.timeline);
     if has_diverged && timeline == primary.end.timeline {
         return Step::Rebuild("it is ahead of the primary on the same timeline".to_owned());
     }

@@ -189,6 +189,13 @@ fn a_standby_follows_is_rewound_or_is_rebuilt() {
         (|lsn| replica("momo", &[], at(1, lsn)), |replica: &Replica| rejoin(replica, |_, _, _| ()));
     assert_eq!((plain(&old(100)), plain(&current("momo", 300))), (Step::Follow, Step::Follow));
     assert_eq!(plain(&old(101)), Step::Rewind(at(1, 100)));
+    let following = |replica: &Replica| rejoin(replica, |_, recovery, _| recovery.follows = true);
+    assert_eq!(
+        following(&old(101)),
+        Step::Rewind(at(1, 100)),
+        "it has read an abandoned timeline from the archive"
+    );
+    assert_eq!((following(&old(100)), following(&current("momo", 301))), (Step::Follow, Step::Follow));
     assert!(matches!(rejoin(&old(101), |_, _, primary| primary.checkpoint_timeline = 1), Step::Wait(_)));
     let half_a_record = |unchanged| {
         rejoin(&old(110), |_, recovery, _| {
