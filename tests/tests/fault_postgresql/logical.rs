@@ -28,6 +28,29 @@ fn await_loss(stage: &Stage) {
 }
 
 #[test]
+fn a_consumer_that_does_not_answer_does_not_hold_up_the_primarys_shutdown() {
+    let Some(stage) = Stage::start("parameters = { wal_level = \"logical\", wal_sender_timeout = 0 }") else {
+        return;
+    };
+    let primary = stage.primary();
+    stage.sql(primary, CREATE_SLOT);
+    stage.sh(
+        primary,
+        "pg_recvlogical -d postgres -S cdc --start -f changes </dev/null >/dev/null 2>&1 & echo $! >consumer",
+    );
+    until("a consumer", || stage.sql(primary, "SELECT active FROM pg_replication_slots") == "t");
+    stage.sh(primary, "kill -STOP $(cat consumer)");
+    stage.sql(primary, "INSERT INTO public.t VALUES (-1)");
+    stage.tasuki("group restart db");
+    let log = stage.sh(primary, "cat log/*");
+    assert!(log.contains("fast shutdown") && !log.contains("immediate shutdown"), "{log}");
+    assert_eq!(stage.primary(), primary);
+    let changes = stage.sql(primary, "SELECT data FROM pg_logical_slot_get_changes('cdc', NULL, NULL)");
+    assert!(changes.contains("n[integer]:-1"), "{changes}");
+    stage.check_rows();
+}
+
+#[test]
 fn a_slot_without_a_copy_survives_a_restart_and_only_a_forced_move_loses_it() {
     let Some(stage) = Stage::start("parameters = { wal_level = \"logical\" }") else { return };
     let primary = stage.primary();

@@ -10,10 +10,11 @@ use std::{
 };
 
 use nix::{
-    sys::signal::{SIGHUP, SIGINT, SIGKILL, SIGQUIT, Signal, kill},
+    sys::signal::{SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, Signal, kill},
     unistd::Pid,
 };
 use tasuki_core::postgresql::{
+    hba::ROLE,
     settings::{Installation, LIMITS, Purpose},
     synchronous::NOBODY,
 };
@@ -25,6 +26,8 @@ const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a shutdown waits for the archiver and the WAL senders after its checkpoint.
 const LINGER_TIME: Duration = Duration::from_secs(3);
+/// How long a shutdown waits for replication clients other than the cluster's standbys.
+const CONSUMER_TIME: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size at which `start.log` replaces `start.log.old`, at the next start.
@@ -198,21 +201,36 @@ impl Postgres<'_> {
     }
 
     fn shut_down(&self, limit: Duration) {
-        let (deadline, is_gone) = (Instant::now() + limit, || self.postmaster().is_none());
+        let (began, is_gone) = (Instant::now(), || self.postmaster().is_none());
         let has_checkpointed = || {
             self.parameters
                 .control(&self.parameters.data)
                 .is_ok_and(|control| control.state().starts_with("shut down"))
         };
         self.signal(SIGINT);
-        while !until(CHECK_INTERVAL, is_gone) && Instant::now() < deadline {
+        while !until(CHECK_INTERVAL, is_gone) && began.elapsed() < limit {
             if has_checkpointed() {
                 until(LINGER_TIME, is_gone);
                 break;
             }
+            if began.elapsed() >= CONSUMER_TIME {
+                self.disconnect_consumers();
+            }
         }
         self.signal(SIGQUIT);
         until(Duration::from_secs(2), is_gone);
+    }
+
+    /// The shutdown checkpoint waits until every logical consumer has confirmed all WAL. One that connects through the
+    /// group's address never will, because that address is removed first. It continues from its slot later.
+    fn disconnect_consumers(&self) {
+        for pid in self.processes() {
+            let title = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+            let user = title.split_once(": walsender ").and_then(|(_, rest)| rest.split(' ').next());
+            if user.is_some_and(|user| user != ROLE) {
+                let _it_may_have_ended = kill(pid, SIGTERM);
+            }
+        }
     }
 
     /// The timelines that have a history file here, in order.
