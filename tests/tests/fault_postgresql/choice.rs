@@ -8,10 +8,15 @@ use super::stage::{Stage, until};
 fn a_move_makes_its_destination_synchronous_first() {
     let Some(stage) = Stage::start("") else { return };
     let primary = stage.primary();
+    // The new agent of the primary finds one server unfit, and does not review that for a while.
+    let [spare, chosen] = Stage::others(primary);
+    stage.tasuki(&format!("server standby {}", SERVERS[spare]));
     stage.configure("synchronous_standbys = 1");
-    let is_chosen = |server: &usize| stage.record().contains(&format!("standbys={} ", SERVERS[*server]));
-    until("one synchronous standby", || Stage::others(primary).iter().any(is_chosen));
-    let spare = Stage::others(primary).into_iter().find(|server| !is_chosen(server)).unwrap();
+    until("one synchronous standby", || stage.record().contains(&format!("standbys={} ", SERVERS[chosen])));
+    stage.write_and_record();
+    stage.tasuki(&format!("server resume {}", SERVERS[spare]));
+    let streams = |it: &serde_json::Value| it["server"] == SERVERS[spare] && it["role"] == "asynchronous";
+    until("its stream", || stage.instances().iter().any(streams));
     stage.await_status(spare, "asynchronous standby of");
     stage.write();
     stage.tasuki(&format!("group move db --to {}", SERVERS[spare]));

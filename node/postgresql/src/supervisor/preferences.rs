@@ -24,8 +24,10 @@ impl Preferences {
         Ok(())
     }
 
-    /// The configured policy, with these preferences.
-    pub fn policy(&self, instance: &Instance<'_>) -> Policy {
+    /// The configured policy, with these preferences. Only a server that is fit becomes a move's destination, and it must
+    /// stay synchronous until the move, however old the last review is.
+    pub fn policy(&mut self, instance: &Instance<'_>) -> Policy {
+        self.unfit.retain(|server| instance.snapshot.destination.as_ref() != Some(server));
         let mut policy = instance.parameters.policy.clone();
         (policy.unfit, policy.destination) = (self.unfit.clone(), instance.snapshot.destination.clone());
         policy
