@@ -29,6 +29,13 @@ fn without_a_primary_only_a_standby_with_the_recorded_commits_serves_reads() {
     stage.tasuki(&format!("resource stop pg --on {}", SERVERS[outdated]));
     stage.write_and_record();
     stage.tasuki("group stop db");
+    let position = |stage: &Stage, server: usize| {
+        let instance = stage.instances().into_iter().find(|it| it["server"] == SERVERS[server])?;
+        Some((instance["timeline"].as_u64()?, Lsn::parse(instance["position"].as_str()?)?))
+    };
+    until("equal positions", || {
+        position(&stage, current).is_some_and(|it| Some(it) == position(&stage, primary))
+    });
     stage.tasuki(&format!("resource stop pg --on {} --force", SERVERS[primary]));
     stage.power_off(primary);
     stage.tasuki(&format!("resource start pg --on {}", SERVERS[outdated]));
@@ -40,10 +47,7 @@ fn without_a_primary_only_a_standby_with_the_recorded_commits_serves_reads() {
     stage.check_rows_on(current);
 
     // A DBA who must choose a replica can compare them.
-    let position = |server: usize| {
-        let instance = stage.instances().into_iter().find(|it| it["server"] == SERVERS[server])?;
-        Some((instance["timeline"].as_u64()?, Lsn::parse(instance["position"].as_str()?)?))
-    };
+    let position = |server| position(&stage, server);
     until("both positions", || position(current).is_some() && position(outdated).is_some());
     assert!(position(current) > position(outdated) && position(primary).is_none());
 }

@@ -3,6 +3,7 @@
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     internal::logical_slots,
+    postgresql::health::Obstacle,
     registry::{State, postgresql::Database},
 };
 
@@ -39,6 +40,9 @@ fn replication_warnings(state: &State) -> impl Iterator<Item = String> {
     state.databases().filter(|(_, database)| database.is_promoted).filter_map(|(name, database)| {
         let primary = &database.record.primary;
         match database.obstacle() {
+            Some(obstacle @ Obstacle::Connections) => {
+                Some(format!("{OBSTRUCTED}: {name} takes no new clients on {primary}: {obstacle}"))
+            }
             Some(obstacle) => Some(format!("{OBSTRUCTED}: {name} does not commit on {primary}: {obstacle}")),
             None if database.record.standbys.is_empty() => {
                 Some(format!("TSK-1963: {name} has no synchronous standby, so it cannot fail over"))

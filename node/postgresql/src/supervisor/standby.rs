@@ -399,8 +399,8 @@ fn publish(
     let (objection, score) =
         (promotion::eligible(record, replica, census).err(), promotion::score(record, replica, census));
     instance.set_score(score)?;
-    // A failover is over sooner, and does not wait for this write.
-    let stands_still = !seen.is_streaming() && seen.unchanged >= SLOW_INTERVAL;
+    // A failover is over sooner, and does not wait for this write. The standbys of a demoted primary still stream from it.
+    let stands_still = seen.unchanged >= SLOW_INTERVAL && (!seen.is_streaming() || seen.lag(None) == 0);
     instance.set_wal_end(replica.history.as_ref().filter(|_| stands_still).map(|history| history.end))?;
     if let Some(record) = record.filter(|record| replica.is_current(record)) {
         instance.acknowledge(replica, record);
