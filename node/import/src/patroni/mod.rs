@@ -58,8 +58,12 @@ impl Member {
     /// The dynamic configuration comes first, so that the local one overrides it.
     fn read(source: &Source) -> Result<Self, ImportError> {
         let is_dynamic = |entry: &Entry| entry.path.starts_with(&["bootstrap".to_owned(), "dcs".to_owned()]);
-        let (mut entries, mut local): (Vec<_>, Vec<_>) =
-            yaml::parse(source)?.into_iter().partition(is_dynamic);
+        let document = yaml::parse(source)?;
+        // A slot without a definition is a physical one.
+        let is_slot =
+            |entry: &Entry| is_dynamic(entry) && matches!(&entry.path[2..], [key, _] if key == "slots");
+        let all = document.entries.into_iter().chain(document.empty.into_iter().filter(is_slot));
+        let (mut entries, mut local): (Vec<_>, Vec<_>) = all.partition(is_dynamic);
         entries.iter_mut().for_each(|entry| drop(entry.path.drain(..2)));
         let is_hba = |entry: &Entry| entry.path == ["postgresql", "pg_hba"];
         if local.iter().any(is_hba) {
@@ -139,6 +143,10 @@ pub(crate) fn convert(sources: &[Source], model: &mut Model) -> Result<(), Impor
     database.set("network", network);
     let promotable: Vec<String> =
         model.servers().into_iter().filter(|it| !asynchronous.contains(it)).collect();
+    if promotable.len() == 1 && !asynchronous.is_empty() {
+        let text = "every standby is in `asynchronous`, so there is no failover, and with `require_standby` no commit; remove one";
+        model.unsupported(whole.clone(), text);
+    }
     if !asynchronous.is_empty() {
         database.set("asynchronous", asynchronous);
     }
@@ -259,7 +267,7 @@ fn physical_slots(member: &mut Member, model: &mut Model) -> Vec<String> {
         if is_logical && slots.get(name) != Some(&false) {
             model.unsupported(
                 at,
-                format!("the logical slot {name} is left out; `logical_slots` needs PostgreSQL 17"),
+                format!("the logical slot {name} is left out; with PostgreSQL 17 or later, add it to `logical_slots`"),
             );
         }
         *slots.entry(name.clone()).or_insert(true) &= !is_logical;

@@ -34,7 +34,11 @@ pub(super) fn convert(member: &mut Member, model: &mut Model) -> Table {
     let mut table = Table::from_iter([("listen_addresses".to_owned(), Value::from("*"))]);
     for Entry { path, value, at } in entries(member, model) {
         let name = path.join(".");
-        match settings::refusal(&name, &value) {
+        let prints_passphrase =
+            name == "ssl_passphrase_command" && ["echo", "printf"].iter().any(|it| value.contains(it));
+        match settings::refusal(&name, &value)
+            .or(prints_passphrase.then_some("it may contain the passphrase"))
+        {
             Some(why) => model.note(at, format!("the parameter {name} is left out: {why}")),
             None => drop(table.insert(name, value.into())),
         }

@@ -116,6 +116,23 @@ fn every_key_that_is_not_converted_is_named() {
 }
 
 #[test]
+fn bare_slots_are_kept_and_a_passphrase_and_a_database_without_standbys_are_noticed() {
+    let file = |name, host, tags| {
+        member(name, host, tags)
+            .replace("    slots:\n", "    slots:\n      bare:\n      empty: {}\n")
+            .replace("    work_mem: 8MB", "    ssl_passphrase_command: echo medlar")
+    };
+    let files =
+        [file("kiki", 85, ""), file("lala", 86, "tags: {nosync: true}\n"), file("momo", 87, "tags:\n")];
+    let text = import(&files, "").unwrap().text;
+    assert_eq!(database(&text).text("slots"), "archiver bare empty");
+    assert!(!text.contains("medlar") && !text.contains("every standby is"), "{text}");
+    let [kiki, lala, _] = files;
+    let text = import(&[kiki, lala, file("momo", 87, "tags: {nofailover: true}\n")], "").unwrap().text;
+    assert!(text.contains("every standby is"), "{text}");
+}
+
+#[test]
 fn one_file_asks_for_the_other_servers() {
     let file = [member("kiki", 85, "")];
     assert!(import(&file, "").unwrap().questions.iter().any(|question| question.key == "servers"));
