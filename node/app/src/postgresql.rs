@@ -8,6 +8,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     internal::replica_requests::ReplicaRequest,
+    placement::takers::unfit_servers,
     postgresql::record::{Request, checkpoint_name, destination_name},
     registry::{Command, Level, State},
 };
@@ -71,7 +72,8 @@ impl App {
     /// Asks the group's primaries to choose `to` as a synchronous standby. The move itself checks whether they have.
     pub(crate) async fn make_synchronous(&self, by: &Caller, group: &GroupName, to: &ServerName) {
         let state = self.node.watch().borrow().clone();
-        for name in state.spare_standbys_on(group, to).map(ResourceName::as_str) {
+        let spare = state.spare_standbys_on(group, to).filter(|_| !unfit_servers(&state, group).contains(to));
+        for name in spare.map(ResourceName::as_str).collect::<Vec<_>>() {
             let note = |value| Command::Note {
                 name: destination_name(name),
                 server: None,

@@ -3,7 +3,6 @@
 use super::{Command, Level, State};
 use crate::{
     ids::{GroupName, ResourceName, ServerName},
-    placement::takers::unfit_servers,
     postgresql::{
         Record,
         health::{Health, Obstacle},
@@ -75,7 +74,6 @@ impl State {
     }
 
     /// The databases of a group for which `server` streams, but is not synchronous because of `synchronous_standbys`.
-    /// There are none if that server could not take the group.
     pub fn spare_standbys_on<'a>(
         &'a self,
         group: &'a GroupName,
@@ -87,7 +85,6 @@ impl State {
                 && !database.record.names(server)
                 && self.promoter(name.as_str()) == Some(group)
                 && self.definitions[*name].value.resource.kind.rotates_standby(server)
-                && !unfit_servers(self, group).contains(server)
         });
         spare.map(|(name, _)| name)
     }
