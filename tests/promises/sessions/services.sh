@@ -25,8 +25,10 @@ END
 pin config check cluster.toml
 form
 await shows '"state":"normal"' monitor status
-pin status
-pin cluster status
+# A server's outstanding rehearsal adds a key to the status, which mirror.sh pins.
+pin_when_rehearsed() { tasuki --json "$@" >last && ! grep -F '"rehearsals"' last >&2 && record "$@"; }
+await pin_when_rehearsed status
+await pin_when_rehearsed cluster status
 pin cluster clocks
 pin cluster times
 pin cluster tree
