@@ -8,7 +8,10 @@ use std::{
     process::{Child, Command, Stdio},
 };
 
-use tasuki_core::postgresql::{hba::ROLE, wal::Lsn};
+use tasuki_core::postgresql::{
+    hba::ROLE,
+    wal::{History, Lsn, Position},
+};
 
 use crate::{Error, Result, fail, files::at, parameters::Parameters};
 
@@ -106,6 +109,25 @@ impl Control {
 
     pub fn system(&self) -> Option<u64> {
         self.number("Database system identifier")
+    }
+
+    /// Where the record of the last checkpoint begins.
+    pub fn last_checkpoint(&self) -> Position {
+        let timeline = self.number("Latest checkpoint's TimeLineID").unwrap_or(1);
+        Position { timeline, lsn: self.lsn("Latest checkpoint location") }
+    }
+
+    /// Whether the data has changes that a later timeline has left behind. PostgreSQL then refuses to start with that
+    /// timeline as its target.
+    pub fn has_diverged_from(&self, history: &History) -> bool {
+        let checkpoint = self.last_checkpoint();
+        // A record that begins exactly at the fork is beyond it.
+        let inside_checkpoint = Position { lsn: Lsn(checkpoint.lsn.0 + 1), ..checkpoint };
+        // A primary has no such point, and shows timeline 0.
+        let timeline = self.number("Min recovery ending loc's timeline").filter(|timeline| *timeline > 0);
+        let lsn = self.lsn("Minimum recovery ending location");
+        history.has_abandoned(inside_checkpoint)
+            || timeline.is_some_and(|timeline| history.has_abandoned(Position { timeline, lsn }))
     }
 }
 

@@ -93,6 +93,60 @@ fn standbys_that_are_made_from_a_backup_join_a_restored_primary() {
     promote_restore(&stage, server);
 }
 
+/// Its control file is then past the fork, and it has the history file of the primary's timeline.
+#[test]
+fn standbys_rejoin_after_a_restart_on_the_abandoned_timeline() {
+    let Some(stage) = Stage::form() else { return };
+    let (archive, backups) = (stage.shared_directory("archive"), stage.shared_directory("backups"));
+    let (backup, hold) = (backups.join("base").display().to_string(), backups.join("hold"));
+    let create = format!("cp -a {backup}/. $PGDATA && while test -e {}; do sleep 0.1; done", hold.display());
+    stage.begin(&format!("create_standby = \"{create}\"\n{}", archive_settings(&archive)));
+    let server = stage.primary();
+    let [standby, _] = Stage::others(server);
+    stage.sh(server, &format!("pg_basebackup -c fast -D backup && cp -a backup {backup}"));
+    stage.write();
+    delete_rows_and_unpack_backup(&stage, &archive, server);
+    fs::write(&hold, "").unwrap();
+    stage.sh(standby, ": >log/agent.log");
+    stage.tasuki("resource start pg");
+    stage.tasuki(&format!("postgresql promote pg --server {} --accept-loss", SERVERS[server]));
+    stage.tasuki(&format!("group start db --on {} --no-wait", SERVERS[server]));
+    let has_logged = |text| stage.sh(standby, "cat log/agent.log").contains(text);
+    until("its copy", || has_logged("running create_standby"));
+    until("the new timeline in the archive", || archive.join("00000003.history").exists());
+
+    // The maintenance defers its rewind.
+    stage.tasuki(&format!("group maintenance pg#{}", standby + 1));
+    fs::remove_file(&hold).unwrap();
+    until("its replay past the fork", || has_logged("when its maintenance has ended"));
+    stage.sh(standby, "pg_ctl -w -D data stop");
+    stage.tasuki(&format!("group maintenance pg#{} --end", standby + 1));
+    stage.check_rows();
+    assert!(has_logged("rewinding"));
+}
+
+/// The newest backup is usually later than the target of a restore.
+#[test]
+fn a_backup_from_the_abandoned_timeline_gives_way_to_a_base_backup() {
+    let Some(stage) = Stage::form() else { return };
+    let (archive, backups) = (stage.shared_directory("archive"), stage.shared_directory("backups"));
+    let later = backups.join("later").display().to_string();
+    stage.begin(&format!("create_standby = \"cp -a {later}/. $PGDATA\"\n{}", archive_settings(&archive)));
+    let server = stage.primary();
+    stage.sh(server, "pg_basebackup -c fast -D backup");
+    stage.write();
+    // The restore ends at the first point of that name.
+    stage.sql(server, "SELECT pg_create_restore_point('good')");
+    stage.sh(server, &format!("pg_basebackup -c fast -D {later}"));
+    delete_rows_and_unpack_backup(&stage, &archive, server);
+    stage.tasuki("resource start pg");
+    promote_restore(&stage, server);
+    for standby in Stage::others(server) {
+        let log = stage.sh(standby, "cat log/agent.log");
+        assert!(log.contains("its backup has WAL that the primary lacks"), "{log}");
+    }
+}
+
 /// The server loses its power when PostgreSQL has begun timeline 3, which no standby has seen.
 /// Returns the next primary.
 fn interrupt_promotion(stage: &mut Stage, failing: usize) -> usize {

@@ -537,3 +537,13 @@ fn r55_only_a_term_that_a_forced_recovery_has_missed_is_forgotten() {
         assert!(matches!(step(&Record { epoch: 4, term, ..record() }, at(3, 300)), Step::Ask(_)));
     }
 }
+
+#[test]
+fn a_history_abandons_only_what_is_past_a_fork_or_on_another_branch() {
+    let history = history(&[(1, 100), (2, 200)], at(4, 300));
+    let abandoned = [at(1, 101), at(2, 201), at(3, 250)];
+    // The history may be older than a position on its own or a later timeline.
+    let kept = [at(1, 100), at(2, 200), at(4, 300), at(4, 301), at(5, 400)];
+    assert_eq!(abandoned.map(|position| history.has_abandoned(position)), [true; 3]);
+    assert_eq!(kept.map(|position| history.has_abandoned(position)), [false; 5]);
+}

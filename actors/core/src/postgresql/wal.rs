@@ -93,6 +93,12 @@ impl History {
         self.end_of(position.timeline).is_some_and(|end| position.lsn <= end)
     }
 
+    /// Whether a position is on an earlier timeline, but not in this history. Recovery cannot get from there to its end.
+    #[must_use]
+    pub fn has_abandoned(&self, position: Position) -> bool {
+        position.timeline < self.end.timeline && !self.contains(position)
+    }
+
     /// Whether both reached a timeline by the same forks. If not, two promotions have used the same number.
     #[must_use]
     pub fn agrees_with(&self, other: &Self, timeline: u32) -> bool {

@@ -149,9 +149,7 @@ impl Postgres<'_> {
     }
 
     fn last_checkpoint(&self) -> Result<Position> {
-        let control = self.parameters.control(&self.parameters.data)?;
-        let timeline = control.number("Latest checkpoint's TimeLineID").unwrap_or(1);
-        Ok(Position { timeline, lsn: control.lsn("Latest checkpoint location") })
+        Ok(self.parameters.control(&self.parameters.data)?.last_checkpoint())
     }
 
     /// What the status says about `unarchived/`; nothing if that is empty.

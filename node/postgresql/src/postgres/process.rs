@@ -17,6 +17,7 @@ use tasuki_core::postgresql::{
     hba::ROLE,
     settings::{Installation, LIMITS, Purpose},
     synchronous::NOBODY,
+    wal::{Lsn, Position},
 };
 
 use super::{InData, Marker, Postgres};
@@ -124,7 +125,7 @@ impl Postgres<'_> {
         self.hold_logical_slots_for(&BTreeSet::new())?;
         self.apply_settings()?;
         self.set_aside_unarchived()?;
-        self.forget_skipped_timelines()?;
+        self.forget_unreachable_timelines(purpose)?;
         self.complete_timeline_switch()?;
         let parameters = self.parameters;
         let mut settings = self.installation()?.overrides(purpose);
@@ -247,10 +248,17 @@ impl Postgres<'_> {
         self.parameters.data.join(format!("pg_wal/{timeline:08X}.history"))
     }
 
-    /// Recovery would try to follow one that no real timeline comes after.
-    fn forget_skipped_timelines(&self) -> Result<()> {
-        for file in self.timelines().into_iter().rev().map(|timeline| self.history_file(timeline)) {
-            if !is_placeholder(&file) {
+    /// Recovery aims at the newest timeline that has a history file. It would wait forever for a skipped one, and it
+    /// refuses to start if that timeline forks before changes that the data has. Such a standby must start on its own
+    /// timeline, so that it can be compared with the primary and rewound. It fetches the files again when it streams.
+    fn forget_unreachable_timelines(&self, purpose: Purpose) -> Result<()> {
+        let control = self.parameters.control(&self.parameters.data)?;
+        for timeline in self.timelines().into_iter().rev() {
+            let (file, history) =
+                (self.history_file(timeline), self.history(Position { timeline, lsn: Lsn(0) })?);
+            // The operator chooses the timeline of a restore.
+            let has_diverged = purpose != Purpose::Restore && control.has_diverged_from(&history);
+            if !has_diverged && !is_placeholder(&file) {
                 break;
             }
             files::remove(&file)?;

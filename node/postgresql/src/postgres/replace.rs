@@ -72,8 +72,13 @@ impl Postgres<'_> {
             fs::create_dir(&new).map_err(at(&new))?;
             let mut shell = parameters.command("/bin/sh");
             run(shell.args(["-c", &parameters.create_standby]).env("PGDATA", &new))?;
-            if parameters.control(&new)?.system() != primary.replica.system {
+            let control = parameters.control(&new)?;
+            if control.system() != primary.replica.system {
                 return fail("create_standby has restored another database");
+            }
+            // It would not start, so it could not be rewound either.
+            if control.has_diverged_from(&primary.upstream.history) {
+                return fail("its backup has WAL that the primary lacks");
             }
             files::write(&new.join(InData::FromBackup.name()), "")?;
             files::write(
