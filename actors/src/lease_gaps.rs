@@ -60,11 +60,12 @@ async fn observe(context: &Context, log: &watch::Sender<LeaseLog>) {
                 log.on(lease, wall);
             }
             if is_planned {
-                log.on(LeaseState::Planned, wall);
+                log.on_planned(&state, context.me(), wall);
             }
             *log != before
         });
-        let incident = log.borrow().incident(&state, context.me());
+        let is_expected = log.borrow().expects_shutdown(&state, context.me(), wall);
+        let incident = log.borrow().incident(&state, context.me()).filter(|_| !is_expected);
         context
             .local_incident
             .send_if_modified(|known| std::mem::replace(known, incident.clone()) != incident);

@@ -6,6 +6,7 @@ use futures::future::join_all;
 use tasuki_core::{
     config::{Automatic, ClusterConfig, Role},
     ids::ServerName,
+    incidents::Incident,
     registry::{Command, level::KNOWN, state::ClusterMode},
 };
 use tasuki_sim::fake::{TestCluster, config, in_time, servers, until};
@@ -59,6 +60,20 @@ impl Site {
         };
         in_time(&format!("{name} shuts down"), ended).await;
         self.cluster.kill_machine(&name.into()).await;
+    }
+
+    /// The incidents that its members list without a quorum.
+    fn local_incidents(&self) -> Vec<Incident> {
+        ORDERS[0].iter().filter_map(|name| self.cluster.node(&(*name).into())?.local_incident()).collect()
+    }
+
+    /// The causes of the recorded incidents, and the kinds of the alerts.
+    fn pages(&self) -> Vec<String> {
+        let state = self.cluster.newest();
+        let incidents = state.incidents.all().map(|incident| incident.cause.word().to_owned());
+        // The timing of heartbeats is judged by other tests.
+        let alerts = state.alerts.kept.iter().filter(|alert| alert.kind != "detect-too-tight");
+        incidents.chain(alerts.map(|alert| format!("alert {}", alert.kind))).collect()
     }
 
     /// How often the service has started, and how often its agent was asked to stop it. A guard kills without asking.
@@ -266,4 +281,62 @@ async fn r56_a_member_waits_no_longer_once_the_quorum_is_lost_anyway() {
         }
         site.shut_down(last).await;
     }
+}
+
+/// The last server has no quorum with which to record its shutdown.
+#[tokio::test(start_paused = true)]
+async fn shutdowns_in_any_order_page_nobody_whenever_the_last_server_is_back() {
+    let layouts = [("three servers", three_servers()), ("a witness", pair_with_witness())];
+    for (layout, config) in layouts {
+        for (order, gap) in ORDERS.into_iter().flat_map(|order| [0, 20].map(|gap| (order, gap))) {
+            for boot_gap in [0, 20] {
+                let case = format!("{layout}: {order:?}, down {gap} s apart, up {boot_gap} s apart");
+                let site = Site::new(config.clone()).await;
+                let shut_down = async |(position, name)| {
+                    sleep(Duration::from_secs(gap) * position).await;
+                    assert_eq!(site.local_incidents(), [], "{case}");
+                    site.shut_down(name).await;
+                };
+                join_all((0..).zip(order).map(shut_down)).await;
+                for name in order {
+                    sleep(Duration::from_secs(boot_gap)).await;
+                    site.cluster.boot(&name.into()).await;
+                }
+                sleep(Duration::from_secs(60)).await;
+                assert!(site.cluster.online("web").is_some(), "{case}");
+                assert_eq!(site.pages(), [""; 0], "{case}: {:#?}", site.cluster.newest().alerts.kept);
+                // Its nodes would slow down the later cases.
+                join_all(order.map(async |name| site.cluster.kill_machine(&name.into()).await)).await;
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_that_stays_up_after_shutdowns_have_ended_the_quorum_pages_after_a_minute() {
+    let site = Site::new(three_servers()).await;
+    site.shut_down("lala").await;
+    site.shut_down("mimi").await;
+    sleep(Duration::from_secs(55)).await;
+    assert_eq!(site.local_incidents(), []);
+    sleep(Duration::from_secs(25)).await;
+    assert_eq!(site.local_incidents().len(), 1);
+    site.cluster.boot(&"lala".into()).await;
+    sleep(Duration::from_secs(20)).await;
+    assert_eq!(site.pages().first().map(String::as_str), Some("quorum-lost"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_server_that_crashes_soon_after_the_quorum_is_back_pages_at_once() {
+    let site = Site::new(three_servers()).await;
+    site.shut_down("kiki").await;
+    site.shut_down("lala").await;
+    for name in ["kiki", "lala"] {
+        site.cluster.boot(&name.into()).await;
+    }
+    sleep(Duration::from_secs(20)).await;
+    let before = site.pages().len();
+    site.cluster.kill_machine(&"mimi".into()).await;
+    sleep(DETECT * 5).await;
+    assert!(site.pages().len() > before && site.pages().contains(&"alert server-lost".to_owned()));
 }

@@ -2,7 +2,7 @@
 //!
 //! An expected alert is not raised. If its condition outlasts the work, the leader raises it
 //! [later](super::derived::overdue). Incidents do not depend on these rules, so a lost server or a service that is down is
-//! announced at once, also during planned work.
+//! announced at once, also during planned work. Only [a shutdown that ends the quorum](crate::leaving::quorum) delays one.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use crate::{
     config::MonitorKind,
     events::kinds as event,
     ids::{Generation, GroupName, ResourceName, ServerName, VolumeName},
+    leaving::quorum::{self, may_have_shut_down},
     membership::readiness::BLOCKED_PORTS,
     monitor::checked_service,
     registry::{
@@ -103,8 +104,12 @@ impl PlannedWork<'_> {
         let key = Key::Presence(server.clone());
         let mut earlier = self.state.history.iter().rev().skip_while(|change| change.revision > started);
         let Some(start) = earlier.next().filter(|start| self.is_recent(start.at, span)) else { return false };
-        // In a shutdown of the cluster, the last server has no quorum to record its stop.
+        // When all servers are shut down, together or one by one, the last has no quorum to record its stop.
         let has_left = earlier.find_map(|change| {
+            if quorum::record_key(self.state).is_some_and(|record| change.keys.contains(&record)) {
+                let is_deletion = self.state.events().of_change(change).event == event::quorum_restored();
+                return Some(!is_deletion || is_near(change.at, start.at, SETTLE_TIME));
+            }
             let is_departure = || DEPARTURES.contains(&self.state.events().of_change(change).event.kind());
             let is_shutdown = change.keys.contains(&Key::Mode)
                 && !self.sets_mode(change, ClusterMode::Running)
@@ -122,7 +127,9 @@ impl PlannedWork<'_> {
     }
 
     fn is_restarting(&self, server: &ServerName) -> bool {
-        self.is_absent(server) || self.has_returned(server, SETTLE_TIME)
+        self.is_absent(server)
+            || self.has_returned(server, SETTLE_TIME)
+            || may_have_shut_down(self.state, server, None, self.now) && !self.state.incidents.is_away(server)
     }
 
     fn explains_failed_check(&self, monitor: &str, server: &ServerName) -> bool {

@@ -11,6 +11,8 @@ use crate::{
     config::TieBreak,
     events::kinds as event,
     ids::ServerName,
+    incidents::local::is_planned,
+    leaving::quorum::may_have_shut_down,
     membership::{
         roster::TieBreakProblem,
         view::{PeerView, View},
@@ -40,19 +42,36 @@ pub enum PathAlert {
 impl PathAlert {
     /// `held`: for how long the alert has been held back so far.
     #[must_use]
-    pub fn decide(state: &State, view: &View, peer: &ServerName, lease: Duration, held: Duration) -> Self {
+    pub fn decide(
+        state: &State,
+        view: &View,
+        me: &ServerName,
+        peer: &ServerName,
+        lease: Duration,
+        held: Duration,
+        now: WallTime,
+    ) -> Self {
         let is_witness = is_witness(state, peer);
+        let is_silent = view.peers.get(peer).is_none_or(PeerView::is_silent);
+        // The last server to be shut down counts as up until there is a quorum again. So do all that were shut down after
+        // this one, until its own copy of the registry has caught up.
+        let may_be_off = || {
+            is_planned(state, me, now)
+                || is_planned(state, peer, now)
+                || may_have_shut_down(state, peer, None, now)
+        };
         if held.is_zero() {
             Self::HoldFor(lease * PATH_DELAY_LEASES)
-        } else if is_witness
-            && held < WITNESS_REBOOT_TIME
-            && view.peers.get(peer).is_none_or(PeerView::is_silent)
-        {
+        } else if is_witness && is_silent && held < WITNESS_REBOOT_TIME {
             Self::HoldFor(WITNESS_REBOOT_TIME.saturating_sub(held))
-        } else if is_witness || state.presence(peer).is_some_and(|presence| presence.up) {
+        } else if is_witness {
             Self::Raise
-        } else {
+        } else if !state.presence(peer).is_some_and(|presence| presence.up) {
             Self::Drop
+        } else if is_silent && may_be_off() {
+            Self::HoldFor(lease * PATH_DELAY_LEASES)
+        } else {
+            Self::Raise
         }
     }
 }

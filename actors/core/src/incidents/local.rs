@@ -7,10 +7,11 @@ use std::{collections::VecDeque, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Absence, Cause, Incident, groups::is_wanted, servers::needs_lease};
+use super::{Absence, Cause, Incident, groups::is_wanted, later, servers::needs_lease};
 pub use crate::incidents::gap::Gap;
 use crate::{
     ids::ServerName,
+    leaving::quorum::is_left_idle,
     reason::Reason,
     registry::{State, state::ServerMode},
     time::WallTime,
@@ -20,6 +21,8 @@ use crate::{
 pub const STAMP_INTERVAL: Duration = Duration::from_secs(10);
 /// The gaps that wait for their report; the oldest are dropped beyond it.
 const GAPS_LIMIT: usize = 20;
+/// When machines are shut down one by one, as by a UPS, the last follows the end of the quorum within this time.
+const LAST_SHUTDOWN_TIME: Duration = Duration::from_secs(60);
 
 /// What a node sees of its lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +74,21 @@ impl LeaseLog {
         if since > self.regained && self.held.is_some() {
             self.on(LeaseState::Expired { at: since }, since);
         }
+    }
+
+    /// Whether the gap in progress is no news yet: shutdowns have just ended the quorum, and `me` may be next.
+    #[must_use]
+    pub fn expects_shutdown(&self, state: &State, me: &ServerName, now: WallTime) -> bool {
+        self.open.is_some_and(|gap| !gap.restarted && now < later(gap.since, LAST_SHUTDOWN_TIME))
+            && is_left_idle(state, me)
+    }
+
+    /// `me` stops or pauses on purpose. If that was expected, the gap before it is part of the planned work.
+    pub fn on_planned(&mut self, state: &State, me: &ServerName, now: WallTime) {
+        if self.expects_shutdown(state, me, now) {
+            self.open = None;
+        }
+        self.on(LeaseState::Planned, now);
     }
 
     /// The oldest gap that the registry does not know.

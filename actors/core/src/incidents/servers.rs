@@ -15,6 +15,7 @@ use super::{
 use crate::{
     config::{AtLeaseEnd, ResourceKind},
     ids::{GroupName, ServerName},
+    leaving::quorum::may_have_shut_down,
     placement::survivors::lease_expiry_actions,
     reason::Reason,
     registry::{
@@ -64,6 +65,7 @@ impl Loss {
             _ => return None,
         };
         Self::of_server(state, server, heard)
+            .filter(|_| !may_have_shut_down(state, server, heard, proposal.at))
     }
 
     /// `None` if the incarnation has ended already, or is shutting down: the last to stop has no quorum to say so.

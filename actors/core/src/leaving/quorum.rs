@@ -5,7 +5,10 @@
 //! starts none, and the member keeps its vote until they have stopped. The record outlives the member's exit, and the
 //! leader deletes it once the voters that stay are a quorum again.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use super::is_stop_blocked;
 use crate::{
@@ -16,10 +19,16 @@ use crate::{
         view::{PeerView, View},
     },
     registry::{
-        Command, Key, Level, State,
+        Change, Command, Key, Level, State,
         state::{AfterStop, ClusterMode},
     },
+    time::WallTime,
 };
+
+/// A new leader counts a server's silence from its own start, which is at most this long after the quorum's return.
+const ELECTION_TIME: Duration = Duration::from_secs(5);
+/// Within this time after the quorum's return, a server that is off has been declared dead or fenced.
+const DETECTION_TIME: Duration = Duration::from_secs(2 * 60);
 
 impl State {
     /// The member whose shutdown ends the quorum, while groups are stopped for that reason.
@@ -52,8 +61,38 @@ pub(crate) fn record_key(state: &State) -> Option<Key> {
 
 /// Whether the history shows that the record has been set or deleted after a revision.
 pub(crate) fn has_ended_since(state: &State, since: Revision) -> bool {
-    let mut later = state.history.iter().rev().take_while(|change| change.revision > since);
-    record_key(state).is_some_and(|key| later.any(|change| change.keys.contains(&key)))
+    last_change_since(state, since).is_some()
+}
+
+fn last_change_since(state: &State, since: Revision) -> Option<&Change> {
+    let key = record_key(state)?;
+    let later = state.history.iter().rev().take_while(|change| change.revision > since);
+    later.map(|change| &**change).find(|change| change.keys.contains(&key))
+}
+
+/// Whether shutdowns are ending the quorum, or have ended it, and a server has stopped all its groups for that.
+pub(crate) fn is_left_idle(state: &State, server: &ServerName) -> bool {
+    state.quorum_ends_with().is_some() && state.owned_by(server).next().is_none()
+}
+
+/// Whether a server that the registry takes for running may have been shut down when it had no quorum to record that.
+/// `heard` is its last heartbeat, if the leader has found it silent.
+///
+/// This is a guess, so it only decides when the operator is told. A server that has crashed says so after its next boot.
+pub(crate) fn may_have_shut_down(
+    state: &State,
+    server: &ServerName,
+    heard: Option<WallTime>,
+    now: WallTime,
+) -> bool {
+    if state.quorum_ends_with().is_some() {
+        // A leader that finds it silent before the quorum has ended would have recorded its shutdown.
+        return heard.is_none() && is_left_idle(state, server);
+    }
+    let deletion = state.presence(server).and_then(|presence| last_change_since(state, presence.started));
+    let (last_seen, allowance) = heard.map_or((now, DETECTION_TIME), |heard| (heard, ELECTION_TIME));
+    deletion.is_some_and(|it| Duration::from_millis(last_seen.0.saturating_sub(it.at.0)) < allowance)
+        && state.owned_by(server).next().is_none()
 }
 
 /// Whether the voters that stay are a quorum; `None` while that depends on voters that have not answered.

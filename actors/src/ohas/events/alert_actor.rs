@@ -155,8 +155,16 @@ impl State {
     /// Raises an alert about the path to `peer`, drops it, or holds it back for longer.
     fn on_path_alert(&mut self, me: &ActorRef<AlertMsg>, alert: Alert, peer: ServerName, held: Duration) {
         let (context, Some(condition)) = (&self.context, alert.lasting()) else { return };
-        let view = context.view.borrow().clone();
-        match PathAlert::decide(&context.state(), &view, &peer, context.timing().lease, held) {
+        let (view, now) = (context.view.borrow().clone(), context.ports.clock.wall());
+        match PathAlert::decide(
+            &context.state(),
+            &view,
+            context.me(),
+            &peer,
+            context.timing().lease,
+            held,
+            now,
+        ) {
             PathAlert::HoldFor(pause) => {
                 let me = me.clone();
                 let timer = TaskGuard::task(async move {

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     config::{FloatingIpConfig, NotifyFilter, Role, TypedConfig, mirror_monitors},
     internal::alerting::{PathAlert, overdue_alerts},
+    leaving::quorum::set_quorum_ends_with,
     membership::{
         readiness::BLOCKED_PORTS,
         view::{GossipState, PathState, PathView, PeerView, View},
@@ -374,9 +375,18 @@ fn a_lost_path_waits_for_a_reboot_only_if_a_witness_is_silent_on_all_paths() {
     fixture.ok(stopped("kiki", 1));
     let seconds = Duration::from_secs;
     let decide = |peer: &str, other_path, held| {
+        let me = if peer == "lala" { "momo" } else { "lala" };
         let paths = [("public".into(), PathView { state: other_path, ..PathView::default() })].into();
         let view = View { peers: [(peer.into(), PeerView { gossip: GossipState::Alive, paths })].into() };
-        PathAlert::decide(&fixture.state, &view, &peer.into(), seconds(1), seconds(held))
+        PathAlert::decide(
+            &fixture.state,
+            &view,
+            &me.into(),
+            &peer.into(),
+            seconds(1),
+            seconds(held),
+            after(0),
+        )
     };
     assert_eq!(decide("momo", PathState::Error, 0), PathAlert::HoldFor(seconds(3)));
     assert_eq!(decide("momo", PathState::Error, 3), PathAlert::HoldFor(seconds(297)));
@@ -384,6 +394,79 @@ fn a_lost_path_waits_for_a_reboot_only_if_a_witness_is_silent_on_all_paths() {
     assert_eq!(decide("momo", PathState::Normal, 3), PathAlert::Raise);
     assert_eq!(decide("lala", PathState::Error, 3), PathAlert::Raise);
     assert_eq!(decide("kiki", PathState::Error, 3), PathAlert::Drop);
+}
+
+#[test]
+fn a_lost_path_waits_while_its_server_may_have_been_the_last_to_shut_down() {
+    let mut fixture = Fixture::mirrored();
+    let second = Duration::from_secs(1);
+    let decide = |fixture: &Fixture, peer: &str, other_path, minutes| {
+        let paths = [("public".into(), PathView { state: other_path, ..PathView::default() })].into();
+        let view = View { peers: [(peer.into(), PeerView { gossip: GossipState::Alive, paths })].into() };
+        PathAlert::decide(
+            &fixture.state,
+            &view,
+            &"momo".into(),
+            &peer.into(),
+            second,
+            second * 3,
+            after(minutes),
+        )
+    };
+    let hold = PathAlert::HoldFor(second * 3);
+    fixture.ok(set_quorum_ends_with(Some(&"momo".into())));
+    assert_eq!(decide(&fixture, "lala", PathState::Error, 600), hold);
+    assert_eq!(decide(&fixture, "lala", PathState::Normal, 600), PathAlert::Raise);
+    assert_eq!(decide(&fixture, "kiki", PathState::Error, 600), PathAlert::Raise, "it runs a group");
+    fixture.ok_after(600, set_quorum_ends_with(None));
+    assert_eq!(decide(&fixture, "lala", PathState::Error, 601), hold);
+    assert_eq!(decide(&fixture, "lala", PathState::Error, 602), PathAlert::Raise);
+    fixture.ok_after(602, stopped("momo", 1));
+    assert_eq!(decide(&fixture, "kiki", PathState::Error, 700), hold, "momo has booted with an old registry");
+}
+
+impl Fixture {
+    /// Shutdowns end the quorum, which is back after ten hours. Nothing is known of lala's shutdown.
+    fn after_a_night_without_quorum() -> Self {
+        let mut fixture = Self::mirrored();
+        fixture.ok(set_quorum_ends_with(Some(&"momo".into())));
+        fixture.ok_after(600, set_quorum_ends_with(None));
+        fixture
+    }
+
+    /// The leader declares a server dead.
+    fn lose_after(&mut self, minutes: u64, server: &str, silent_minutes: u64) {
+        let reason = Some(Reason::LeaseRanOut { silent: Duration::from_secs(silent_minutes * 60) });
+        let proposal = Proposal { at: after(minutes), reason, ..proposal(&self.state, gone(server, 1)) };
+        assert!(matches!(apply(&mut self.state, &proposal), Reply::Applied { .. }));
+    }
+}
+
+#[test]
+fn the_last_server_to_shut_down_has_the_usual_time_to_come_back() {
+    let mut fixture = Fixture::after_a_night_without_quorum();
+    fixture.ok_after(600, check("mdnw1", "kiki", MonitorState::Error));
+    fixture.ok_after(601, started("lala", 2, "boot-2"));
+    fixture.ok_after(602, check("gateway", "lala", MonitorState::Error));
+    assert_eq!((fixture.alerts(), fixture.state.incidents.last), (vec![], 0));
+
+    let mut fixture = Fixture::after_a_night_without_quorum();
+    fixture.lose_after(601, "lala", 1);
+    assert_eq!((fixture.alerts(), fixture.state.incidents.last), (vec![], 0));
+    assert_eq!(fixture.overdue(631), ["server-lost server/lala"]);
+}
+
+#[test]
+fn a_server_that_ran_a_group_or_was_heard_after_the_quorum_returned_is_lost_at_once() {
+    for (server, silent_minutes) in [("kiki", 1), ("lala", 0)] {
+        let mut fixture = Fixture::after_a_night_without_quorum();
+        fixture.lose_after(601, server, silent_minutes);
+        assert_eq!(fixture.alerts(), [format!("server-lost server/{server}")]);
+    }
+    let mut fixture = Fixture::mirrored();
+    fixture.ok(set_quorum_ends_with(Some(&"momo".into())));
+    fixture.lose_after(1, "lala", 1);
+    assert_eq!(fixture.alerts(), ["server-lost server/lala"], "the quorum has not ended yet");
 }
 
 /// One thing that may happen to lala, or to a check. The registry may refuse it.
