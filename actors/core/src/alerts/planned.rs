@@ -10,6 +10,7 @@ use crate::{
     config::MonitorKind,
     events::kinds as event,
     ids::{Generation, GroupName, ResourceName, ServerName, VolumeName},
+    incidents::Outage,
     leaving::quorum::{self, may_have_shut_down},
     membership::readiness::BLOCKED_PORTS,
     monitor::checked_service,
@@ -201,13 +202,18 @@ impl PlannedWork<'_> {
         let resource = ResourceName::from(database);
         let instances = state.instances_of(&resource).map(|(name, _)| name);
         let groups: Vec<&GroupName> = instances.chain(state.promoter(database)).collect();
-        let mut outages = state.incidents.outages().filter(|outage| groups.contains(&&outage.group));
-        let has_failed = outages.any(|outage| {
+        // A failure explains nothing once its group has been stopped on purpose since.
+        let mut last_outages = groups.iter().filter_map(|group| self.last_outage(group));
+        let has_failed = last_outages.any(|outage| {
             outage.incident.is_some() && outage.until.is_none_or(|until| self.is_recent(until, SETTLE_TIME))
         });
         let is_worked_on = |server| self.is_restarting(server) || self.has_standby_time(server);
         !has_failed
             && groups.iter().any(|group| self.is_changing(group) || self.servers_of(group).any(is_worked_on))
+    }
+
+    fn last_outage(&self, group: &GroupName) -> Option<&Outage> {
+        self.state.incidents.outages().rev().find(|outage| outage.group == *group)
     }
 
     /// Whether a group is being stopped, started or moved, or has just been.
@@ -218,9 +224,8 @@ impl PlannedWork<'_> {
             None => self.is_recent(since, WORK_TIME),
         };
         let span = if entry.ownership.value.owner.is_some() { SETTLE_TIME } else { WORK_TIME };
-        let last = self.state.incidents.outages().rev().find(|outage| outage.group == *group);
         self.is_recent(entry.ownership.at.max(entry.target.at), span)
-            || last.is_some_and(|outage| is_down(outage.since, outage.until))
+            || self.last_outage(group).is_some_and(|outage| is_down(outage.since, outage.until))
             || self.is_maintained(group)
     }
 

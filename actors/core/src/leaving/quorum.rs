@@ -86,7 +86,7 @@ pub(crate) fn may_have_shut_down(
     now: WallTime,
 ) -> bool {
     if state.quorum_ends_with().is_some() {
-        // A leader that finds it silent before the quorum has ended would have recorded its shutdown.
+        // A leader that finds it silent now still has a quorum, so a shutdown could have been recorded.
         return heard.is_none() && is_left_idle(state, server);
     }
     let deletion = state.presence(server).and_then(|presence| last_change_since(state, presence.started));

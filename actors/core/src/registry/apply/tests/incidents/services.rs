@@ -313,6 +313,22 @@ fn the_outage_of_a_database_lasts_until_its_new_primary_has_committed() {
 }
 
 #[test]
+fn a_missing_standby_is_blamed_on_a_recent_failure_only_until_the_next_planned_stop() {
+    for is_restarted in [false, true] {
+        let mut story = with_database(Level::COMMITTED_INCIDENTS);
+        story.crash("web");
+        story.wait(30_000);
+        if is_restarted {
+            story.stop("web");
+            story.start("web", "kiki");
+        }
+        let alone = "primary=kiki standbys= term=2 origin=kiki-1 timeline=3 position=3:0/3000148";
+        story.ok(note("pg-sync:9:9", alone.to_owned()));
+        assert_eq!(story.alert_kinds().contains(&"no-standby".to_owned()), !is_restarted);
+    }
+}
+
+#[test]
 fn commits_have_waited_before_their_report_but_not_during_an_earlier_outage() {
     let outage = |level, served_for| {
         let mut story = with_database(level);
