@@ -147,6 +147,22 @@ fn a_backup_from_the_abandoned_timeline_gives_way_to_a_base_backup() {
     }
 }
 
+/// A restored primary removes its `recovery.signal` only after it has begun to serve base backups.
+#[test]
+fn a_copy_of_a_primary_that_was_just_restored_is_an_ordinary_standby() {
+    let Some(stage) = Stage::start("") else { return };
+    let primary = stage.primary();
+    let [standby, _] = Stage::others(primary);
+    stage.sh(primary, "touch data/recovery.signal");
+    stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[standby]));
+    let directory = stage.directory(standby);
+    until("the new copy", || directory.join("kept").exists() && directory.join("data/PG_VERSION").exists());
+    stage.sh(primary, "rm data/recovery.signal");
+    assert!(!directory.join("data/recovery.signal").exists());
+    stage.switch_over(standby);
+    stage.check_rows();
+}
+
 /// The server loses its power when PostgreSQL has begun timeline 3, which no standby has seen.
 /// Returns the next primary.
 fn interrupt_promotion(stage: &mut Stage, failing: usize) -> usize {

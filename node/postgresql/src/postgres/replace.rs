@@ -85,10 +85,8 @@ impl Postgres<'_> {
                 &new.join(InData::Origin.name()),
                 primary.replica.origin.as_deref().unwrap_or_default(),
             )?;
-            // They may describe the history before a forced promotion, or a restore to a target.
-            for file in
-                [InData::Acknowledged, InData::AcknowledgedIn, InData::RecoverySignal, InData::Demoted]
-            {
+            // They may describe the history before a forced promotion.
+            for file in [InData::Acknowledged, InData::AcknowledgedIn] {
                 files::remove(&new.join(file.name()))?;
             }
             return self.replace_with(&new, primary);
@@ -113,6 +111,7 @@ impl Postgres<'_> {
     /// The old data has confirmed commits that the copy lacks (R54). So it gives way only while the primary still has
     /// them, and the copy notes how far it must get.
     fn replace_with(&mut self, new: &Path, primary: &Peer) -> Result<()> {
+        remove_state_of_source(new)?;
         if self.has_data() {
             self.check_no_foreign_server()?;
             self.stop_for_restart()?;
@@ -165,8 +164,7 @@ impl Postgres<'_> {
         if !data.join("backup_label").exists() {
             return fail("pg_rewind found nothing to rewind");
         }
-        // It copies the primary's files of archived and unarchived WAL, which this server must not archive.
-        files::remove(&self.file(InData::Demoted))?;
+        remove_state_of_source(&self.parameters.data)?;
         files::write(&self.file(InData::StandbySignal), "")?;
         Ok(files::remove(&self.marker(Marker::Rewinding))?)
     }
@@ -255,6 +253,15 @@ impl Postgres<'_> {
         let (day, time) = time.split_at(8);
         Ok(directory.join(format!("{day}T{time}Z-{what}")))
     }
+}
+
+/// A primary still has these files for a moment after its promotion, and a backup may have them too. With them, the copy
+/// would count as a restore, which is never promoted, and would archive the primary's unarchived WAL.
+fn remove_state_of_source(copy: &Path) -> Result<()> {
+    for file in [InData::RecoverySignal, InData::Demoted] {
+        files::remove(&copy.join(file.name()))?;
+    }
+    Ok(())
 }
 
 /// Moves a tablespace's base backup into place. The old files stay on its file system, linked from the kept data.
