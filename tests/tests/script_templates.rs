@@ -50,3 +50,31 @@ fn shipped_scripts_are_executable_and_valid_shell() {
     }
     assert!(scripts >= 5);
 }
+
+#[test]
+fn postgresql_is_stopped_without_a_checkpoint_only_after_an_io_error() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/scripts/postgres/stop.sh");
+    // The second is a file system without direct I/O.
+    let cases =
+        [("1+0 records in", "fast"), ("Invalid argument", "fast"), ("Input/output error", "immediate")];
+    for (dd_says, mode) in cases {
+        let bin = tempfile::tempdir().unwrap();
+        for (name, line) in
+            [("dd", format!("echo 'dd: {dd_says}' >&2")), ("pg_ctl", "echo \"$@\"".to_owned())]
+        {
+            let path = bin.path().join(name);
+            std::fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
+            std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+        }
+        let output = Command::new(&script)
+            .envs([("CLP_EVENT", "START"), ("CLP_DISK", "SUCCESS"), ("CLP_SERVER", "HOME")])
+            .envs([("TASUKI_SERVER", "kiki"), ("PGDATA", "/data")])
+            .env("PGBIN", bin.path())
+            .env("PATH", format!("{}:/usr/bin:/bin", bin.path().display()))
+            .output()
+            .unwrap();
+        let printed = String::from_utf8(output.stdout).unwrap();
+        assert!(printed.contains(&format!("-D /data -m {mode} ")), "{dd_says}: {printed}");
+    }
+}

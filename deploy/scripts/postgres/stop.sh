@@ -1,5 +1,5 @@
 #!/bin/sh
-# Stops a PostgreSQL cluster with a fast shutdown. CLP_EVENT has the value that the start had.
+# Stops a PostgreSQL cluster with a fast shutdown, or at once if its disk has failed. CLP_EVENT has the value that the start had.
 set -u
 : "${PGDATA:?set PGDATA in the environment of the resource}"
 pg_ctl="${PGBIN:-/usr/lib/postgresql/$(cat "$PGDATA/PG_VERSION" 2>/dev/null)/bin}/pg_ctl"
@@ -12,7 +12,12 @@ START | FAILOVER) ;;
     exit 1
     ;;
 esac
-if [ "$CLP_DISK" != SUCCESS ]; then
+# On a failed disk PostgreSQL crashes and restarts, and a fast shutdown may then never end.
+disk_has_failed() {
+    LC_ALL=C dd if="$PGDATA/global/pg_control" of=/dev/null iflag=direct bs=4096 count=1 2>&1 |
+        grep -qE 'Input/output error|I/O error'
+}
+if [ "$CLP_DISK" != SUCCESS ] || disk_has_failed; then
     echo "ERROR_DISK from $CLP_EVENT"
     mode=immediate # no disk for a checkpoint
 fi
