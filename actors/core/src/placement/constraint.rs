@@ -15,6 +15,7 @@ use crate::{
     mirror::mutant::{self, MirrorMutant},
     reason::Reason,
     registry::{
+        fencing::FencingState,
         former::{FormerResources, Persistence},
         mirror::volumes_of,
         state::{ServerMode, StartEvent},
@@ -226,6 +227,7 @@ impl Board<'_> {
     /// Whether a server is ineligible only because it may still be starting.
     pub(super) fn may_come_up(&self, unit: UnitId, server: ServerId) -> bool {
         match self.check_eligible(unit, server) {
+            Err(Rejection::Down { .. }) if self.is_confirmed_off(server) => false,
             Err(
                 Rejection::NotJoined
                 | Rejection::Down { .. }
@@ -236,6 +238,16 @@ impl Board<'_> {
             Err(Rejection::Leaving) => !self.is_lease_renewed(server),
             _ => false,
         }
+    }
+
+    /// Whether an operator has confirmed that the server is off, and it has not started since.
+    fn is_confirmed_off(&self, server: ServerId) -> bool {
+        let (state, server) = (self.snapshot.state, &self.snapshot.servers[server]);
+        let fencing = state.servers.get(server.name).and_then(|entry| entry.fencing.as_ref());
+        fencing.zip(server.presence).is_some_and(|(fencing, presence)| {
+            fencing.value.incarnation == presence.incarnation
+                && matches!(&fencing.value.state, FencingState::Confirmed { by } if by.is_empty())
+        })
     }
 
     /// The resources of which a unit promotes an instance.

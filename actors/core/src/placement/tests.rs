@@ -201,6 +201,19 @@ fn a_cold_start_waits_for_the_home_server_but_not_for_ever() {
 }
 
 #[test]
+fn a_cold_start_does_not_wait_for_a_server_that_an_operator_has_confirmed_off() {
+    let mut story = Story::new(|_| ());
+    story.since_start = Duration::from_secs(1);
+    story.up("kiki");
+    story.gone("kiki");
+    story.up("lala");
+    assert_eq!(story.decide(), "");
+    let incarnation = story.state.presence(&"kiki".into()).unwrap().incarnation;
+    story.submit(Command::ServerFenced { server: "kiki".into(), incarnation, by: Vec::new() });
+    assert_eq!(story.decide(), "lala owns web, epoch 1 (the group starts with the cluster)");
+}
+
+#[test]
 fn a_lost_server_hands_its_groups_to_the_next() {
     let mut story = Story::running(|_| ());
     story.gone("kiki");
