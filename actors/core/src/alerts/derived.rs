@@ -19,7 +19,7 @@ use crate::{
     incidents::{frozen, local::Gap},
     internal::{logical_slots::Slot, non_critical::is_non_critical},
     membership::{fencing::is_guarded, readiness::BLOCKED_PORTS},
-    postgresql::health::Health,
+    postgresql::health::{Health, Obstacle},
     reason::Reason,
     registry::{
         Author, Change, Command, Key, Level, State,
@@ -342,6 +342,7 @@ fn collect_findings(state: &State, key: &Key, is_now: &dyn Fn(Revision) -> bool,
             let (primary, object) = (&record.primary, format!("database/{resource}"));
             if *name == Health::name(resource) {
                 let event = match state.database_health(resource).and_then(|health| health.obstacle) {
+                    Some(Obstacle::Connections) => Ok(event::connections_are_used_up(resource, primary)),
                     Some(obstacle) => Ok(event::commits_wait(resource, primary, obstacle)),
                     None => Err(event::commits_succeed(resource, primary)),
                 };

@@ -415,6 +415,7 @@ kinds! { ALERTS:
     slot_is_lost(resource, slot) = "{resource} has lost its logical slot {slot}";
     slot_loss_is_accepted(resource, slot) = "the loss of the logical slot {slot} of {resource} is accepted";
     commits_wait(resource, server, detail) = "{resource} does not commit on {server}: {detail}";
+    connections_are_used_up(resource, server) = "{resource} takes no new clients on {server}: max_connections is used up";
     commits_succeed(resource, server) = "{resource} commits again on {server}";
     standby_is_missing(resource) = "{resource} has no synchronous standby, so it cannot fail over";
     standby_is_back(resource) = "{resource} has a synchronous standby again";
