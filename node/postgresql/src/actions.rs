@@ -143,7 +143,10 @@ impl Call<'_> {
             postgres.set_password(&password)?;
             postgres.stop(parameters.shutdown_time())
         })?;
-        Registry::for_action(parameters, self.environment)?.set_score(None)?;
+        // The data may have been replaced since these were reported.
+        let mut registry = Registry::for_action(parameters, self.environment)?;
+        registry.set_score(None)?;
+        registry.set_wal_end(None)?;
         self.runtime.set_status("starting")?;
         self.spawn_supervisor()
     }

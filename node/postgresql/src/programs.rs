@@ -117,17 +117,13 @@ impl Control {
         Position { timeline, lsn: self.lsn("Latest checkpoint location") }
     }
 
-    /// Whether the data has changes that a later timeline has left behind. PostgreSQL then refuses to start with that
-    /// timeline as its target.
+    /// Whether recovery cannot get from this data to the end of a history.
     pub fn has_diverged_from(&self, history: &History) -> bool {
-        let checkpoint = self.last_checkpoint();
-        // A record that begins exactly at the fork is beyond it.
-        let inside_checkpoint = Position { lsn: Lsn(checkpoint.lsn.0 + 1), ..checkpoint };
         // A primary has no such point, and shows timeline 0.
         let timeline = self.number("Min recovery ending loc's timeline").filter(|timeline| *timeline > 0);
         let lsn = self.lsn("Minimum recovery ending location");
-        history.has_abandoned(inside_checkpoint)
-            || timeline.is_some_and(|timeline| history.has_abandoned(Position { timeline, lsn }))
+        history
+            .is_unreachable_from(self.last_checkpoint(), timeline.map(|timeline| Position { timeline, lsn }))
     }
 }
 

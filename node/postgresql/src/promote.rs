@@ -71,7 +71,7 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
     let Some(received) = seen.replica.history.clone() else { return fail("its WAL cannot be read") };
     // The new timeline begins after the last whole record.
     seen.replica.history.iter_mut().for_each(|history| history.end.lsn = seen.replayed);
-    let timeline = promotion::next_timeline(before, postgres.highest_timeline(), &replicas);
+    let timeline = promotion::next_timeline(before, postgres.highest_known_timeline(), &replicas);
     let mut record = promotion::begin(before, &seen.replica, epoch, registry.next_sequence(before), timeline);
     let mut retained = promotion::retained(&record, &received, &replicas);
     retained.retain(|server| members.get(server).is_some_and(|member| member.follows_while_recorded));

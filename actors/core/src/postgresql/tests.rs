@@ -57,6 +57,16 @@ fn eligible(record: Option<&Record>, replica: &Replica, reports: &[(&str, bool)]
 }
 
 #[test]
+fn a_timeline_is_unreachable_from_data_that_has_passed_its_fork() {
+    let later = history(&[(1, 100)], at(2, 200));
+    assert!(!later.is_unreachable_from(at(1, 99), None));
+    assert!(later.is_unreachable_from(at(1, 100), None), "that checkpoint's record ends beyond the fork");
+    assert!(!later.is_unreachable_from(at(1, 50), Some(at(1, 100))));
+    assert!(later.is_unreachable_from(at(1, 50), Some(at(1, 101))));
+    assert!(!later.is_unreachable_from(at(2, 300), Some(at(2, 400))));
+}
+
+#[test]
 fn r54_a_new_copy_is_promoted_only_with_the_commits_that_its_predecessor_confirmed() {
     let found = |replica| eligible(Some(&record()), &Replica { inherited: Some(at(2, 300)), ..replica }, &[]);
     assert_eq!(

@@ -99,6 +99,16 @@ impl History {
         position.timeline < self.end.timeline && !self.contains(position)
     }
 
+    /// Whether a data directory has changes that this history has left behind. PostgreSQL then refuses to start with this
+    /// history's timeline as its target. `checkpoint` is where the record of the data's last checkpoint begins, and
+    /// `consistent_at` is the minimum recovery point, which only a standby has.
+    #[must_use]
+    pub fn is_unreachable_from(&self, checkpoint: Position, consistent_at: Option<Position>) -> bool {
+        // A record that begins exactly at the fork is beyond it.
+        let inside_checkpoint = Position { lsn: Lsn(checkpoint.lsn.0 + 1), ..checkpoint };
+        self.has_abandoned(inside_checkpoint) || consistent_at.is_some_and(|point| self.has_abandoned(point))
+    }
+
     /// Whether both reached a timeline by the same forks. If not, two promotions have used the same number.
     #[must_use]
     pub fn agrees_with(&self, other: &Self, timeline: u32) -> bool {

@@ -82,7 +82,7 @@ impl Postgres<'_> {
         if !missing_after(1).any(is_skipped) || !self.archives_as_standby() {
             return Ok(());
         }
-        let own = self.last_checkpoint()?.timeline;
+        let own = self.parameters.control(&self.parameters.data)?.last_checkpoint().timeline;
         if !missing_after(own).any(is_skipped) {
             return Ok(());
         }
@@ -125,7 +125,7 @@ impl Postgres<'_> {
         if self.parameters.configured_value("recovery_target_timeline")? != "latest" {
             return Ok(());
         }
-        let backup = self.last_checkpoint()?;
+        let backup = self.parameters.control(&self.parameters.data)?.last_checkpoint();
         let (mut found, mut timeline) = (backup.timeline, backup.timeline);
         while timeline < reserved.max(found.saturating_add(MAX_UNRECORDED_GAP + 1)) {
             timeline += 1;
@@ -146,10 +146,6 @@ impl Postgres<'_> {
             found = timeline;
         }
         Ok(())
-    }
-
-    fn last_checkpoint(&self) -> Result<Position> {
-        Ok(self.parameters.control(&self.parameters.data)?.last_checkpoint())
     }
 
     /// What the status says about `unarchived/`; nothing if that is empty.

@@ -33,6 +33,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size at which `start.log` replaces `start.log.old`, at the next start.
 const MAX_LOG_BYTES: u64 = 16 << 20;
+/// The suffix of a history file that is hidden from PostgreSQL.
+const UNREACHABLE: &str = ".unreachable";
 /// The content of the history file of a timeline that a promotion has skipped.
 pub(super) const SKIPPED: &str =
     "# Skipped by Tasuki, because another promotion may have used this timeline.\n";
@@ -236,12 +238,21 @@ impl Postgres<'_> {
 
     /// The timelines that have a history file here, in order.
     fn timelines(&self) -> Vec<u32> {
+        self.timelines_with(".history")
+    }
+
+    fn timelines_with(&self, suffix: &str) -> Vec<u32> {
         let names = files::names(&self.parameters.data.join("pg_wal"));
-        names.iter().filter_map(|name| u32::from_str_radix(name.strip_suffix(".history")?, 16).ok()).collect()
+        names.iter().filter_map(|name| u32::from_str_radix(name.strip_suffix(suffix)?, 16).ok()).collect()
     }
 
     pub fn highest_timeline(&self) -> u32 {
         self.timelines().last().copied().unwrap_or(1)
+    }
+
+    /// Also counts the timelines that this data cannot reach. A promotion must not use their numbers again.
+    pub fn highest_known_timeline(&self) -> u32 {
+        self.timelines_with(UNREACHABLE).into_iter().fold(self.highest_timeline(), u32::max)
     }
 
     pub(super) fn history_file(&self, timeline: u32) -> PathBuf {
@@ -251,17 +262,19 @@ impl Postgres<'_> {
     /// Recovery aims at the newest timeline that has a history file. It would wait forever for a skipped one, and it
     /// refuses to start if that timeline forks before changes that the data has. Such a standby must start on its own
     /// timeline, so that it can be compared with the primary and rewound. It fetches the files again when it streams.
+    /// The operator chooses the timeline of a restore.
     fn forget_unreachable_timelines(&self, purpose: Purpose) -> Result<()> {
         let control = self.parameters.control(&self.parameters.data)?;
         for timeline in self.timelines().into_iter().rev() {
             let (file, history) =
                 (self.history_file(timeline), self.history(Position { timeline, lsn: Lsn(0) })?);
-            // The operator chooses the timeline of a restore.
-            let has_diverged = purpose != Purpose::Restore && control.has_diverged_from(&history);
-            if !has_diverged && !is_placeholder(&file) {
+            if is_placeholder(&file) {
+                files::remove(&file)?;
+            } else if purpose != Purpose::Restore && control.has_diverged_from(&history) {
+                files::rename(&file, &file.with_file_name(format!("{timeline:08X}{UNREACHABLE}")))?;
+            } else {
                 break;
             }
-            files::remove(&file)?;
         }
         Ok(())
     }
