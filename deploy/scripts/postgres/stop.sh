@@ -12,7 +12,7 @@ START | FAILOVER) ;;
     exit 1
     ;;
 esac
-# On a failed disk PostgreSQL crashes and restarts, and a fast shutdown may then never end.
+# A fast shutdown needs a checkpoint, which a failed disk cannot take.
 disk_has_failed() {
     LC_ALL=C dd if="$PGDATA/global/pg_control" of=/dev/null iflag=direct bs=4096 count=1 2>&1 |
         grep -qE 'Input/output error|I/O error'
