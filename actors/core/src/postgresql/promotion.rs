@@ -15,7 +15,7 @@ use crate::ids::ServerName;
 
 pub const PRIMARY_SCORE: i64 = 1000;
 const STANDBY_SCORE: i64 = 100;
-const FORCED_SCORE: i64 = 1;
+pub(crate) const FORCED_SCORE: i64 = 1;
 pub const FORBIDDEN_SCORE: i64 = -1;
 
 /// The evidence about one server's copy of the database.

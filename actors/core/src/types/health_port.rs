@@ -12,6 +12,7 @@ use crate::{
 };
 
 pub const HEALTH_PORT: &str = "health_port";
+const PATRONI: &str = "patroni";
 
 pub(super) const TYPE: ResourceType = ResourceType {
     name: HEALTH_PORT,
@@ -29,8 +30,9 @@ pub(super) const TYPE: ResourceType = ResourceType {
         attribute("port", INTEGER, "The TCP port.").range(1, 65535).required(),
         attribute(
             "protocol",
-            AttributeKind::Word(&["tcp", "http"]),
-            "The owner answers HTTP with 200. The group's other servers refuse connections (`tcp`), or answer 503.",
+            AttributeKind::Word(&["tcp", "http", PATRONI]),
+            "The owner answers HTTP with 200. The group's other servers refuse connections (`tcp`), or answer 503. With \
+             `patroni`, all answer [Patroni's paths](services/postgresql.md#load-balancers); that needs feature level 34.",
         )
         .default(Preset::Text("tcp")),
         attribute("listen", AttributeKind::Address, "The local address; by default all.").per_server(),
@@ -52,12 +54,14 @@ pub struct HealthPortConfig {
     pub listen: Option<IpAddr>,
     /// The load balancer reads the HTTP status, so a server may accept connections without being the owner.
     pub http: bool,
+    /// The path of a request says which of a database's servers it asks for.
+    pub has_patroni_paths: bool,
 }
 
 impl HealthPortConfig {
     #[must_use]
     pub fn new(port: u16, listen: Option<IpAddr>, http: bool) -> Self {
-        Self { port, listen, http }
+        Self { port, listen, http, has_patroni_paths: false }
     }
 
     /// From a resource's values on one server; `None` if they are invalid.
@@ -67,7 +71,8 @@ impl HealthPortConfig {
         Some(Self {
             port: typed.number("port")?.try_into().ok()?,
             listen: listen.map(str::parse).transpose().ok()?,
-            http: typed.text("protocol") == "http",
+            http: matches!(typed.text("protocol"), "http" | PATRONI),
+            has_patroni_paths: typed.text("protocol") == PATRONI,
         })
     }
 
@@ -84,6 +89,10 @@ impl ResourceKind {
     pub fn is_health_port(&self) -> bool {
         self.typed(HEALTH_PORT).is_some()
     }
+
+    pub(super) fn has_patroni_paths(&self) -> bool {
+        self.typed(HEALTH_PORT).is_some_and(|typed| typed.text("protocol") == PATRONI)
+    }
 }
 
 pub(crate) fn health_ports(group: &GroupConfig) -> impl Iterator<Item = (&ResourceName, &TypedConfig)> {
@@ -91,7 +100,21 @@ pub(crate) fn health_ports(group: &GroupConfig) -> impl Iterator<Item = (&Resour
 }
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
-    given.group.servers.iter().find_map(|server| check_on(given, server)).into_iter().collect()
+    let on_server = given.group.servers.iter().find_map(|server| check_on(given, server));
+    on_server.into_iter().chain(check_database(given)).collect()
+}
+
+fn check_database(given: &ValidationContext<'_>) -> Option<Fault> {
+    let promoted = given.group.resources.values().filter_map(|member| member.kind.promotes());
+    let mut definitions = promoted.filter_map(|name| given.config.resources.get(&ResourceName::from(name)));
+    let has_database = definitions.any(|definition| definition.resource.kind.is_postgresql());
+    (given.typed.text("protocol") == PATRONI && !has_database).then(|| Fault {
+        attribute: "protocol",
+        message: format!("{} has no PostgreSQL database to report on", given.name),
+        found: format!("`{PATRONI}`"),
+        expected: "a group with a `promoted` resource of a `postgresql` resource".to_owned(),
+        remedy: "use `http`".to_owned(),
+    })
 }
 
 fn check_on(given: &ValidationContext<'_>, server: &ServerName) -> Option<Fault> {

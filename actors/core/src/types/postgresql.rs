@@ -137,6 +137,12 @@ pub(super) const TYPE: ResourceType = ResourceType {
             "A shell command that restores a backup into $PGDATA, to build a standby.",
         ),
         attribute(
+            "restore_backup",
+            STRING,
+            "A shell command that restores a backup into $PGDATA, for `tasuki postgresql restore`; by default \
+             `create_standby`. Needs feature level 34.",
+        ),
+        attribute(
             "read_port",
             INTEGER,
             "An HTTP port that answers 200 on a standby that is fit for reading.",
@@ -170,7 +176,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
 const DEFAULT_PORT: u16 = 5432;
 
 /// A change to any other parameter applies at the next start.
-const RELOADABLE: [&str; 14] = [
+const RELOADABLE: [&str; 15] = [
     "asynchronous",
     "clients",
     "create_standby",
@@ -182,6 +188,7 @@ const RELOADABLE: [&str; 14] = [
     "read_max_lag_mb",
     "read_port",
     "require_standby",
+    "restore_backup",
     "settings",
     "slots",
     "synchronous_standbys",
@@ -311,6 +318,17 @@ impl ResourceKind {
     pub(crate) fn postgresql_port(&self) -> Option<(NetworkName, u16)> {
         let port = self.agent_parameter("port").map_or(Some(DEFAULT_PORT), |port| port.parse().ok())?;
         Some((self.agent_parameter("network")?.as_str().into(), port))
+    }
+
+    pub(super) fn has_restore_command(&self) -> bool {
+        self.is_postgresql() && self.agent_parameter("restore_backup").is_some()
+    }
+
+    /// The `bindir` of a resource of type `postgresql`, unless some server has its own.
+    #[must_use]
+    pub fn common_bindir(&self) -> Option<&str> {
+        let typed = self.typed(POSTGRESQL)?;
+        (!typed.per_server.values().any(|own| own.contains_key("bindir"))).then(|| typed.text("bindir"))
     }
 
     fn agent_parameter(&self, wanted: &str) -> Option<String> {

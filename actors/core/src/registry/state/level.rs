@@ -89,6 +89,9 @@ impl Level {
     pub const REHEARSALS: Self = Self(32);
     /// Fencing by reboot and through another server; the keys for priorities, failback, minor members and retries.
     pub const POLICIES: Self = Self(33);
+    /// The PostgreSQL agent restores backups, upgrades and discards data on request; the key `restore_backup`, and health
+    /// ports with `protocol = "patroni"`.
+    pub const REPLICA_TASKS: Self = Self(34);
 
     /// What only a newer version can read needs at least this level, so this version refuses it.
     pub(crate) const UNKNOWN: Self = Self(KNOWN.0 + 1);
@@ -96,7 +99,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::POLICIES;
+pub const KNOWN: Level = Level::REPLICA_TASKS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
