@@ -1,7 +1,7 @@
 //! The agent for health ports.
 //!
 //! On the owner a small process answers, as the resource's program: it outlives the node, and the guard kills it at
-//! lease expiry. On the other servers the node answers 503, which needs no lease.
+//! lease expiry. On the other servers the node answers 503, which needs no lease, or Patroni's paths.
 
 mod closed;
 mod http;
@@ -29,6 +29,7 @@ use tasuki_core::{
 };
 use tasuki_system::{
     exec::{Launcher, Program, ProgramStatus},
+    guard::LeaseReader,
     layout::Layout,
 };
 use tokio::{
@@ -131,7 +132,8 @@ impl Agent for HealthPorts {
             node.me().clone(),
             self.lease_file.clone(),
         ));
-        self.runtime.spawn(self.standby.clone().follow(node.registry.subscribe(), node.me().clone()));
+        let lease = LeaseReader::at(self.lease_file.clone(), self.boot.clone());
+        self.runtime.spawn(self.standby.clone().follow(node.registry.subscribe(), node.me().clone(), lease));
     }
 
     /// Health ports are in the launcher's records, which the `exec` agent lists.
@@ -148,7 +150,7 @@ impl Agent for HealthPorts {
 pub async fn answer_probes(port: u16, is_healthy: impl Fn() -> bool + Clone + Send + 'static) -> Infallible {
     loop {
         if let Ok(listener) = http::listen(HealthPortConfig::new(port, None, true)) {
-            return http::serve(listener, is_healthy).await;
+            return http::serve(listener, move |_| http::Answer::plain(is_healthy())).await;
         }
         sleep(CLOSE_TIMEOUT).await;
     }

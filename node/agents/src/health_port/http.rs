@@ -1,8 +1,8 @@
-//! Answers a load balancer's probes: one request for each connection, whatever its path.
+//! Answers a load balancer's probes: one request for each connection.
 
 use std::{collections::VecDeque, convert::Infallible, io, time::Duration};
 
-use tasuki_core::types::HealthPortConfig;
+use tasuki_core::{internal::patroni_paths::Member, types::HealthPortConfig};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
@@ -18,14 +18,32 @@ const MAX_REQUEST_BYTES: usize = 8192;
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
+/// The answer to one request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Answer {
+    is_ok: bool,
+    is_active: bool,
+}
+
+impl Answer {
+    /// The same for every path.
+    pub(super) fn plain(is_active: bool) -> Self {
+        Self { is_ok: is_active, is_active }
+    }
+
+    pub(super) fn of_patroni(member: Member, target: &str) -> Self {
+        Self { is_ok: member.is_wanted_by(target), is_active: member == Member::Primary }
+    }
+}
+
 pub(super) fn listen(port: HealthPortConfig) -> io::Result<TcpListener> {
     super::bind(port)?.listen(BACKLOG)
 }
 
-/// Asks `is_owner` just before each response. Dropping the future closes the port and its connections.
+/// Calls `decide` with the target of each request, just before the response. Dropping the future closes the port and its connections.
 pub(super) async fn serve(
     listener: TcpListener,
-    is_owner: impl Fn() -> bool + Clone + Send + 'static,
+    decide: impl Fn(&str) -> Answer + Clone + Send + 'static,
 ) -> Infallible {
     let mut connections: VecDeque<AbortOnDropHandle<()>> = VecDeque::new();
     loop {
@@ -37,14 +55,14 @@ pub(super) async fn serve(
         if connections.len() >= MAX_CONNECTIONS {
             connections.pop_front();
         }
-        let answered = timeout(CONNECTION_TIMEOUT, answer(stream, is_owner.clone()));
+        let answered = timeout(CONNECTION_TIMEOUT, answer(stream, decide.clone()));
         connections.push_back(AbortOnDropHandle::new(tokio::spawn(async move {
             let _the_client_may_be_gone = answered.await;
         })));
     }
 }
 
-async fn answer(mut stream: TcpStream, is_owner: impl Fn() -> bool) -> io::Result<()> {
+async fn answer(mut stream: TcpStream, decide: impl Fn(&str) -> Answer) -> io::Result<()> {
     let mut request = Vec::new();
     let mut buffer = [0; 1024];
     while !is_complete(&request) && request.len() < MAX_REQUEST_BYTES {
@@ -53,7 +71,7 @@ async fn answer(mut stream: TcpStream, is_owner: impl Fn() -> bool) -> io::Resul
             count => request.extend_from_slice(&buffer[..count]),
         }
     }
-    let response = response(&request, is_owner());
+    let response = response(&request, decide);
     stream.write_all(response.as_bytes()).await
 }
 
@@ -61,11 +79,14 @@ fn is_complete(request: &[u8]) -> bool {
     request.windows(3).any(|end| end == b"\n\r\n") || request.windows(2).any(|end| end == b"\n\n")
 }
 
-fn response(request: &[u8], is_owner: bool) -> String {
-    let method = request.split(|byte| *byte == b' ').next().unwrap_or_default();
+fn response(request: &[u8], decide: impl Fn(&str) -> Answer) -> String {
+    let mut words = request.split(u8::is_ascii_whitespace);
+    let method = words.next().unwrap_or_default();
+    let Answer { is_ok, is_active } = decide(&String::from_utf8_lossy(words.next().unwrap_or_default()));
+    let body = if is_active { "active\n" } else { "standby\n" };
     let (status, body) = match method {
-        b"GET" | b"HEAD" | b"OPTIONS" if is_owner => ("200 OK", "active\n"),
-        b"GET" | b"HEAD" | b"OPTIONS" => ("503 Service Unavailable", "standby\n"),
+        b"GET" | b"HEAD" | b"OPTIONS" if is_ok => ("200 OK", body),
+        b"GET" | b"HEAD" | b"OPTIONS" => ("503 Service Unavailable", body),
         _ => ("405 Method Not Allowed", ""),
     };
     format!(
@@ -91,7 +112,7 @@ mod tests {
             ("POST / HTTP/1.1", true, "405", ""),
             ("", true, "405", ""),
         ] {
-            let response = response(request.as_bytes(), is_owner);
+            let response = response(request.as_bytes(), |_| Answer::plain(is_owner));
             assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {response}");
             assert!(response.ends_with(&format!("\r\n\r\n{body}")), "{request}: {response}");
         }
@@ -101,7 +122,7 @@ mod tests {
     async fn idle_connections_give_way_to_a_probe() -> io::Result<()> {
         let listener = listen(HealthPortConfig::new(0, Some([127, 0, 0, 1].into()), true))?;
         let address = listener.local_addr()?;
-        let _serving = AbortOnDropHandle::new(tokio::spawn(serve(listener, || true)));
+        let _serving = AbortOnDropHandle::new(tokio::spawn(serve(listener, |_| Answer::plain(true))));
         let mut idle = Vec::new();
         for _ in 0..MAX_CONNECTIONS {
             idle.push(TcpStream::connect(address).await?);

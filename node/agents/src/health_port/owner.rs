@@ -11,11 +11,14 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::{ids::BootId, types::HealthPortConfig};
+use tasuki_core::{ids::BootId, internal::patroni_paths::Member, types::HealthPortConfig};
 use tasuki_system::guard::LeaseReader;
 use tokio::time::sleep;
 
-use super::{closed, http};
+use super::{
+    closed,
+    http::{self, Answer},
+};
 
 /// The hidden command of the binary that calls [`serve_health_port`] with the arguments after it.
 pub const HEALTH_PORT_COMMAND: &str = "__health-port";
@@ -28,7 +31,12 @@ pub(super) fn command(lease_file: &Path, boot: &BootId, port: HealthPortConfig) 
         "/proc/self/exe".to_owned(),
         HEALTH_PORT_COMMAND.to_owned(),
         port.port.to_string(),
-        if port.http { "http" } else { "tcp" }.to_owned(),
+        match port {
+            _ if port.has_patroni_paths => "patroni",
+            _ if port.http => "http",
+            _ => "tcp",
+        }
+        .to_owned(),
         lease_file.display().to_string(),
         boot.to_string(),
     ];
@@ -41,7 +49,8 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Option<(HealthPortConfig,
         arguments.map(|argument| argument.into_string().ok()).collect::<Option<_>>()?;
     let [port, protocol, lease_file, boot, listen @ ..] = arguments.as_slice() else { return None };
     let listen = listen.first().map(|address| address.parse()).transpose().ok()?;
-    let port = HealthPortConfig::new(port.parse().ok()?, listen, protocol == "http");
+    let mut port = HealthPortConfig::new(port.parse().ok()?, listen, protocol != "tcp");
+    port.has_patroni_paths = protocol == "patroni";
     Some((
         port,
         LeaseReader::at(lease_file.into(), BootId::new(boot.as_str())),
@@ -67,15 +76,23 @@ async fn serve(port: HealthPortConfig, lease: LeaseReader, closed: PathBuf) -> i
     let lease = Arc::new(lease);
     // A read that a renewal has torn counts as no lease.
     let is_serving = move || (lease.is_valid() || lease.is_valid()) && !closed.exists();
+    let answer = {
+        let is_serving = is_serving.clone();
+        move |target: &str| match (port.has_patroni_paths, is_serving()) {
+            (true, true) => Answer::of_patroni(Member::Primary, target),
+            (true, false) => Answer::of_patroni(Member::Down, target),
+            (false, is_active) => Answer::plain(is_active),
+        }
+    };
     if port.http {
-        match http::serve(http::listen(port)?, is_serving).await {}
+        match http::serve(http::listen(port)?, answer).await {}
     }
     // The handshake is the answer, so the port is open only under a lease.
     loop {
         until(&is_serving).await;
         let listener = http::listen(port)?;
         tokio::select! {
-            never = http::serve(listener, is_serving.clone()) => match never {},
+            never = http::serve(listener, answer.clone()) => match never {},
             () = until(|| !is_serving()) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Answers 503 on the HTTP health ports that no owner's process holds on this server.
+//! Answers on the HTTP health ports that no owner's process holds on this server: with 503, or for a database's standby.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,11 +7,14 @@ use std::{
     time::Duration,
 };
 
-use tasuki_core::{ids::ServerName, registry::State, types::HealthPortConfig};
+use tasuki_core::{
+    ids::ServerName, internal::patroni_paths::Member, registry::State, types::HealthPortConfig,
+};
+use tasuki_system::guard::LeaseReader;
 use tokio::{sync::watch, time::sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::http;
+use super::http::{self, Answer};
 
 /// Nothing reports that a port has become free, as it does when the guard kills the owner's process.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,12 +40,30 @@ impl Drop for Reservation {
 
 impl Standby {
     /// Runs until the node ends.
-    pub(super) async fn follow(self, mut registry: watch::Receiver<Arc<State>>, server: ServerName) {
+    pub(super) async fn follow(
+        self,
+        mut registry: watch::Receiver<Arc<State>>,
+        server: ServerName,
+        lease: LeaseReader,
+    ) {
+        let (current, me, lease) = (registry.clone(), server.clone(), Arc::new(lease));
+        let answer = move |port: HealthPortConfig, target: &str| {
+            if !port.has_patroni_paths {
+                return Answer::plain(false);
+            }
+            // Without a lease, its copy of the registry may be out of date. A renewal can tear one read.
+            let is_current = lease.is_valid() || lease.is_valid();
+            let state = current.borrow().clone();
+            Answer::of_patroni(
+                if is_current { Member::behind(port, &state, &me) } else { Member::Down },
+                target,
+            )
+        };
         loop {
             let state = registry.borrow_and_update().clone();
             let wanted = HealthPortConfig::on_standby(&state, &server);
             drop(state);
-            self.reconcile(&wanted);
+            self.reconcile(&wanted, &answer);
             tokio::select! {
                 changed = registry.changed() => if changed.is_err() { return },
                 () = sleep(RETRY_INTERVAL), if !wanted.is_empty() => {}
@@ -57,7 +78,11 @@ impl Standby {
         Reservation(self.clone(), port)
     }
 
-    fn reconcile(&self, wanted: &BTreeSet<HealthPortConfig>) {
+    fn reconcile(
+        &self,
+        wanted: &BTreeSet<HealthPortConfig>,
+        answer: &(impl Fn(HealthPortConfig, &str) -> Answer + Clone + Send + 'static),
+    ) {
         let mut listeners = self.listeners();
         listeners.serving.retain(|port, _| wanted.contains(port));
         for port in wanted {
@@ -68,7 +93,8 @@ impl Standby {
             }
             // This fails on the owner.
             if let Ok(listener) = http::listen(*port) {
-                let task = tokio::spawn(http::serve(listener, || false));
+                let (answer, config) = (answer.clone(), *port);
+                let task = tokio::spawn(http::serve(listener, move |target| answer(config, target)));
                 listeners.serving.insert(*port, AbortOnDropHandle::new(task));
             }
         }

@@ -165,12 +165,11 @@ pub(crate) fn convert(sources: &[Source], model: &mut Model) -> Result<(), Impor
             .with("on_start_failure.failovers", 2),
     ]);
     if let Some(port) = health_port {
-        model
-            .sections
-            .push(member("db-health".to_owned(), "health_port").with("port", port).with("protocol", "http"));
-        let text = format!(
-            "port {port} answers 200 on the primary, whatever the path; `read_port` replaces /replica"
+        model.sections.push(
+            member("db-health".to_owned(), "health_port").with("port", port).with("protocol", "patroni"),
         );
+        let text =
+            format!("port {port} answers Patroni's health checks, without its JSON and the rest of its API");
         model.note(whole.clone(), text);
     }
     for text in [
