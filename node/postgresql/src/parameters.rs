@@ -61,6 +61,7 @@ pub(crate) struct Parameters {
     pub slots: Vec<String>,
     pub logical_slots: Vec<LogicalSlot>,
     pub create_standby: String,
+    pub restore_backup: String,
     pub read_port: Option<u16>,
     pub read_max_lag_bytes: u64,
 }
@@ -107,10 +108,9 @@ impl Values {
         number.ok_or_else(|| self.invalid(name, "a positive number"))
     }
 
-    /// `pg_ctl` passes paths through a shell.
     fn path(&self, name: &str) -> Result<PathBuf> {
-        let (text, is_plain) = (self.text(name), |c: char| c.is_alphanumeric() || "_./+-".contains(c));
-        match text.starts_with('/') && text.chars().all(is_plain) {
+        let text = self.text(name);
+        match is_plain_path(text) {
             true => Ok(Path::new(text).components().collect()),
             false => Err(self.invalid(name, "an absolute path of letters, digits and `_./+-`")),
         }
@@ -188,6 +188,10 @@ impl Parameters {
             slots: values.checked_words("slots", "names of lower-case letters, digits and `_`", is_slot)?,
             logical_slots: logical_slots.iter().filter_map(|text| LogicalSlot::parse(text)).collect(),
             create_standby: values.text("create_standby").to_owned(),
+            restore_backup: match values.text("restore_backup") {
+                "" => values.text("create_standby").to_owned(),
+                command => command.to_owned(),
+            },
             read_port: values.optional("read_port", Values::number)?,
             read_max_lag_bytes: u64::from(values.number::<u32>("read_max_lag_mb")?) << 20,
             resource,
@@ -209,6 +213,13 @@ impl Parameters {
             line if !line.is_empty() && line.chars().all(|c| matches!(c, ' '..='~')) => Ok(line.to_owned()),
             _ => Err(Error::Unfit(format!("{path} must hold one line of ASCII, the password"))),
         }
+    }
+
+    /// The same for another data directory, which has its own configuration files if this one has.
+    pub fn with_data(&self, data: PathBuf) -> Self {
+        let config_directory =
+            if self.config_directory == self.data { &data } else { &self.config_directory };
+        Self { config_directory: config_directory.clone(), data, ..self.clone() }
     }
 
     /// The slot through which this server streams, if it needs one.
@@ -241,6 +252,11 @@ impl Parameters {
         thread::scope(|scope| scope.spawn(dropped).join())
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
+}
+
+/// `pg_ctl` passes paths through a shell.
+pub(crate) fn is_plain_path(text: &str) -> bool {
+    text.starts_with('/') && text.chars().all(|c| c.is_alphanumeric() || "_./+-".contains(c))
 }
 
 fn is_slot(name: &str) -> bool {

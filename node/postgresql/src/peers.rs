@@ -64,6 +64,26 @@ SELECT json_build_object(
                     WHERE pg_tablespace_location(oid) LIKE '/%'));
 ";
 
+/// The bytes that a base backup copies, by tablespace. The data directory has the empty name. Unlogged and temporary
+/// tables are not copied. `pg_database_size` would count them, and needs a right on each database.
+const SIZES: &str = r"
+WITH root AS (
+    SELECT '' AS space, 'base' AS path
+    UNION ALL SELECT id, 'pg_tblspc/' || id || '/' || version
+    FROM pg_ls_dir('pg_tblspc', true, false) id, pg_ls_dir('pg_tblspc/' || id, true, false) version
+    WHERE version ~ ('^PG_[0-9]+_' || (pg_control_system()).catalog_version_no || '$')
+), database AS MATERIALIZED (
+    SELECT space, path || '/' || id AS path FROM root, pg_ls_dir(path, true, false) id WHERE id ~ '^[0-9]+$'
+), relation AS (
+    SELECT space, sum((pg_stat_file(path || '/' || file, true)).size) AS bytes
+    FROM database, pg_ls_dir(path, true, false) file WHERE file ~ '^[0-9]'
+    GROUP BY space, path, substring(file FROM '^[0-9]+') HAVING NOT bool_or(file ~ '_init$')
+)
+SELECT json_object_agg(space, bytes) FROM (SELECT space, sum(bytes) AS bytes FROM relation GROUP BY space) total;
+";
+/// The primary looks at every file of the database.
+const SIZES_TIMEOUT: Duration = Duration::from_secs(60);
+
 #[derive(Deserialize)]
 struct Answer {
     system: u64,
@@ -164,6 +184,10 @@ pub(crate) fn try_logins(parameters: &Parameters, address: IpAddr, password: &st
     let answer = run("database", &format!("{SCRIPT}{LOGICAL_SLOTS}"))?;
     run("true", "IDENTIFY_SYSTEM;")?;
     json(answer.lines().last().unwrap_or_default())
+}
+
+pub(crate) fn sizes(parameters: &Parameters, peer: &Peer) -> Result<BTreeMap<String, u64>> {
+    json(&run_script(parameters, peer.address, SIZES, SIZES_TIMEOUT)?)
 }
 
 /// A history file in the form of [`files::read`]; `None` if the peer lacks it.

@@ -75,6 +75,13 @@ impl Parameters {
         Ok(self.configured(&[name])?.remove(name).unwrap_or_default())
     }
 
+    /// Of the programs in `bindir`.
+    pub fn major_version(&self) -> Result<u32> {
+        let mut postgres = self.program("postgres");
+        let number = run(postgres.args(["-C", "server_version_num", "-D", "/", "--config_file=/dev/null"]))?;
+        number.trim().parse::<u32>().map(|number| number / 10_000).or_else(fail)
+    }
+
     pub fn control(&self, data: &Path) -> Result<Control> {
         let output = run(self.program("pg_controldata").arg("-D").arg(data))?;
         let lines = output.lines().filter_map(|line| line.split_once(':'));

@@ -12,7 +12,10 @@ use tasuki_app::{AppError, error::Exit, plan::read_snapshot, registry::ItemView}
 use tasuki_core::{
     config::ServerConfig,
     ids::ServerName,
-    internal::logical_slots::{Slot, SlotState},
+    internal::{
+        logical_slots::{Slot, SlotState},
+        replica_tasks::{Attribute as _, Outcome, Task},
+    },
     placement::takers::{can_fail_over, unfit_servers},
     postgresql::{
         Record,
@@ -59,6 +62,8 @@ pub(crate) struct Snapshot {
     pub score: Option<i64>,
     pub request: Option<Request>,
     pub wal_end: Option<Position>,
+    /// A task that has no outcome yet.
+    pub task: Option<Task>,
 }
 
 impl Snapshot {
@@ -172,7 +177,9 @@ impl<'a> Registry<'a> {
             let (_, slot) = Slot::named_by(name).filter(|(of, _)| of == resource)?;
             Some((slot.to_owned(), Slot::decode(attribute)))
         });
+        let done = of_server(Outcome::name(resource)).and_then(Outcome::decode).map(|outcome| outcome.id);
         Ok(Snapshot {
+            task: of_server(Task::name(resource)).and_then(Task::decode).filter(|task| Some(task.id) != done),
             logical_slots: logical_slots.collect(),
             recorded_at: items
                 .iter()
@@ -309,6 +316,10 @@ impl<'a> Registry<'a> {
 
     pub fn set_wal_end(&mut self, end: Option<Position>) -> Result<()> {
         self.set_of_server(wal_end_name(&self.parameters.resource), end.map(Position::encode))
+    }
+
+    pub fn set_outcome(&mut self, outcome: &Outcome) -> Result<()> {
+        self.set_of_server(Outcome::name(&self.parameters.resource), Some(outcome.encode()))
     }
 
     pub fn report_data(&mut self, has_data: Option<bool>) -> Result<()> {

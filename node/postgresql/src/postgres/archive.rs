@@ -192,6 +192,14 @@ pub(crate) fn archive_leftovers(parameters: &Parameters) -> Result<()> {
     pending.map(|name| archive.hand_over(&name)).collect::<Vec<_>>().into_iter().collect()
 }
 
+/// Runs `restore_command` for one file, and deletes the result.
+pub(super) fn try_fetch(parameters: &Parameters, name: &str) -> Result<()> {
+    let copy = files::with_suffix(&parameters.data.join(name), files::UNFINISHED);
+    let fetched = Archive::new(parameters)?.run("restore_command", name, &copy);
+    files::remove(&copy)?;
+    fetched
+}
+
 struct Archive<'a> {
     parameters: &'a Parameters,
     commands: BTreeMap<String, String>,

@@ -12,7 +12,7 @@ use tasuki_core::{
     },
 };
 
-use super::Postgres;
+use super::{Postgres, space::KeptWal};
 use crate::{Error, Result, connection::first, files, peers::Peer, registry::Members};
 
 /// Holds the settings of the cluster's file.
@@ -121,8 +121,11 @@ impl Postgres<'_> {
         let (file, main) = (directory.join(SETTINGS_FILE), directory.join(MAIN_FILE));
         let fallback = line("synchronous_standby_names", NOBODY);
         let head = "# Written by Tasuki from `parameters` in the cluster's file.\n";
+        let kept = KeptWal::read(self.parameters)
+            .map(|kept| format!("wal_keep_size = '{}MB' # until every standby has caught up\n", kept.raised))
+            .unwrap_or_default();
         let mut has_changed =
-            files::write(&file, &files::bytewise(&format!("{head}{fallback}{settings}\n")))?;
+            files::write(&file, &files::bytewise(&format!("{head}{fallback}{settings}\n{kept}")))?;
         let (text, include) =
             (files::read(&main)?.unwrap_or_default(), line("include_if_exists", SETTINGS_FILE));
         if !text.lines().any(|line| line == include.trim_end()) {

@@ -4,27 +4,33 @@
 //! |---|---|
 //! | `data/` | the database, with the files of [`InData`] |
 //! | `data.tasuki-new/` | an unfinished `initdb` or base backup |
+//! | `data.tasuki-upgrade/`, `upgrade/` | the result of `pg_upgrade` until it is installed, and its working directory |
 //! | `kept/TIME-WHAT/` | whatever a rewind or a base backup replaced; never deleted by the agent |
 //! | `unarchived/` | WAL that a former primary has yet to archive, and placeholders of skipped timelines |
-//! | `log/`, `pgpass`, and the files of [`Marker`] | |
+//! | `log/`, `pgpass`, `kept-wal`, and the files of [`Marker`] | |
 
 mod archive;
 mod configuration;
 mod evidence;
+mod log;
 mod mistakes;
 mod permission;
 mod process;
 mod replace;
+mod restore;
 mod role;
 mod slots;
+mod space;
 mod timeline_switch;
+mod upgrade;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::{
-    archive::archive_leftovers, evidence::Observation, replace::Method, slots::create_logical_slots,
+    archive::archive_leftovers, evidence::Observation, replace::Method, restore::check_restore,
+    slots::create_logical_slots, space::review_kept_wal, upgrade::check_upgrade,
 };
 use crate::{
     Error, Result,
@@ -44,6 +50,8 @@ pub(crate) enum Marker {
     Promoting,
     /// It exists while the data is inconsistent.
     Rewinding,
+    /// It exists during a major upgrade, and holds the term once `pg_upgrade` has finished.
+    Upgrading,
 }
 
 /// A file that goes with the data, into snapshots and backups too.
@@ -85,6 +93,7 @@ impl<'a> Postgres<'a> {
             Marker::ForceRebuild => "force-rebuild",
             Marker::Promoting => "promoting",
             Marker::Rewinding => "rewinding",
+            Marker::Upgrading => "upgrading",
         })
     }
 
@@ -93,7 +102,8 @@ impl<'a> Postgres<'a> {
     }
 
     pub fn has_data(&self) -> bool {
-        self.parameters.data.join("PG_VERSION").exists() && !self.marker(Marker::Rewinding).exists()
+        self.parameters.data.join("PG_VERSION").exists()
+            && ![Marker::Rewinding, Marker::Upgrading].into_iter().any(|marker| self.marker(marker).exists())
     }
 
     /// Whether Tasuki has never run this database. It stays as it is until it is promoted or replaced.
@@ -177,6 +187,11 @@ impl<'a> Postgres<'a> {
     pub fn disconnect(&mut self) {
         self.session = None;
     }
+}
+
+/// The major version of a data directory; 0 if it has no database.
+fn version_of(data: &Path) -> Result<u32> {
+    Ok(files::read(&data.join("PG_VERSION"))?.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
 }
 
 impl InData {

@@ -2,8 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
-    io::{Read as _, Seek as _, SeekFrom},
+    fs,
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     time::{Duration, Instant},
@@ -20,7 +19,7 @@ use tasuki_core::postgresql::{
     wal::{Lsn, Position},
 };
 
-use super::{InData, Marker, Postgres};
+use super::{InData, Marker, Postgres, log::fatal_error};
 use crate::{Error, Result, connection::first, fail, files, programs::run, runtime::Started, until};
 
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,8 +30,6 @@ const LINGER_TIME: Duration = Duration::from_secs(3);
 const CONSUMER_TIME: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(60);
-/// The size at which `start.log` replaces `start.log.old`, at the next start.
-const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The suffix of a history file that is hidden from PostgreSQL.
 const UNREACHABLE: &str = ".unreachable";
 /// The content of the history file of a timeline that a promotion has skipped.
@@ -42,12 +39,12 @@ pub(super) const SKIPPED: &str =
 impl Postgres<'_> {
     pub fn postmaster(&self) -> Option<Pid> {
         let text = fs::read(self.parameters.data.join("postmaster.pid")).ok()?;
-        self.own_process(String::from_utf8_lossy(&text).lines().next()?)
+        process_in(&self.parameters.data, String::from_utf8_lossy(&text).lines().next()?)
     }
 
     /// Backends can outlive their postmaster.
     pub fn processes(&self) -> Vec<Pid> {
-        files::names("/proc".as_ref()).iter().filter_map(|name| self.own_process(name)).collect()
+        processes_in(&self.parameters.data)
     }
 
     /// Whether any process can still act. One that was killed while it waits for the disk never leaves the kernel.
@@ -67,15 +64,6 @@ impl Postgres<'_> {
         let left = self.processes();
         left.iter().for_each(|pid| _ = kill(*pid, SIGKILL));
         left.is_empty()
-    }
-
-    fn own_process(&self, name: &str) -> Option<Pid> {
-        let pid: i32 = name.parse().ok()?;
-        let identity = |path: PathBuf| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
-        let is_own =
-            matches!(&fs::read(format!("/proc/{pid}/comm")).ok()?[..], b"postgres\n" | b"postmaster\n")
-                && identity(format!("/proc/{pid}/cwd").into())? == identity(self.parameters.data.clone())?;
-        is_own.then(|| Pid::from_raw(pid))
     }
 
     fn signal(&self, signal: Signal) {
@@ -107,8 +95,7 @@ impl Postgres<'_> {
     }
 
     pub(super) fn version(&self) -> Result<u32> {
-        let version = files::read(&self.parameters.data.join("PG_VERSION"))?;
-        Ok(version.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
+        super::version_of(&self.parameters.data)
     }
 
     /// Starts or restarts it as a standby, or towards the target of an operator's restore.
@@ -136,33 +123,13 @@ impl Postgres<'_> {
         settings.insert("cluster_name", parameters.server.to_string());
         let options =
             settings.iter().map(|(name, value)| format!("--{name}={value}")).chain(parameters.locations());
-        let log = self.log();
-        if fs::metadata(&log).is_ok_and(|log| log.len() > MAX_LOG_BYTES) {
-            files::rename(&log, &files::with_suffix(&log, ".old"))?;
-        }
+        let log = self.prepare_log()?;
         let earlier = fs::metadata(&log).map_or(0, |log| log.len());
         let mut start = parameters.program("pg_ctl");
         start.args(["start", "-W", "-D"]).arg(&parameters.data).arg("-l").arg(&log);
         run(start.arg("-o").arg(options.collect::<Vec<_>>().join(" ")))?;
         until(LAUNCH_TIMEOUT, || self.postmaster().is_some() || fatal_error(&log, earlier).is_some());
         self.publish_role()
-    }
-
-    fn log(&self) -> PathBuf {
-        self.parameters.directory.join("log/start.log")
-    }
-
-    pub fn exit_reason(&self) -> String {
-        // With `logging_collector`, only the earliest errors are in start.log.
-        let directory = self.parameters.directory.join("log");
-        let logs = files::names(&directory)
-            .into_iter()
-            .filter(|name| name != "agent.log")
-            .map(|name| directory.join(name));
-        let newest = logs.max_by_key(|log| fs::metadata(log).and_then(|log| log.modified()).ok());
-        let why =
-            newest.and_then(|log| fatal_error(&log, 0)).map(|why| format!(": {why}")).unwrap_or_default();
-        format!("PostgreSQL has exited{why}; see {}/log (TSK-1966)", self.parameters.directory.display())
     }
 
     pub fn stop_for_restart(&mut self) -> Result<()> {
@@ -321,18 +288,20 @@ impl Postgres<'_> {
     }
 }
 
+/// The PostgreSQL processes that work in a data directory.
+pub(super) fn processes_in(data: &Path) -> Vec<Pid> {
+    files::names("/proc".as_ref()).iter().filter_map(|name| process_in(data, name)).collect()
+}
+
+fn process_in(data: &Path, name: &str) -> Option<Pid> {
+    let pid: i32 = name.parse().ok()?;
+    let identity = |path: &Path| fs::metadata(path).ok().map(|found| (found.dev(), found.ino()));
+    let is_own = matches!(&fs::read(format!("/proc/{pid}/comm")).ok()?[..], b"postgres\n" | b"postmaster\n")
+        && identity(format!("/proc/{pid}/cwd").as_ref())? == identity(data)?;
+    is_own.then(|| Pid::from_raw(pid))
+}
+
 /// Whether a history file only stands for a skipped timeline.
 pub(super) fn is_placeholder(file: &Path) -> bool {
     fs::read(file).is_ok_and(|content| content == SKIPPED.as_bytes())
-}
-
-/// An error in the last lines of a log, after an offset.
-fn fatal_error(log: &Path, offset: u64) -> Option<String> {
-    let (mut log, mut tail) = (File::open(log).ok()?, Vec::new());
-    log.seek(SeekFrom::Start(offset.max(log.metadata().ok()?.len().saturating_sub(8192)))).ok()?;
-    log.read_to_end(&mut tail).ok()?;
-    let tail = String::from_utf8_lossy(&tail);
-    let mut lines = tail.lines().rev().take(6).take_while(|line| !line.contains("starting PostgreSQL"));
-    lines
-        .find_map(|line| Some(line.split_once("FATAL: ").or(line.split_once("PANIC: "))?.1.trim().to_owned()))
 }

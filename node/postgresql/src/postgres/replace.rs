@@ -29,7 +29,7 @@ log_truncate_on_rotation = on
 ";
 /// The directory inside a tablespace that receives its base backup.
 const NEW_TABLESPACE: &str = "tasuki.new";
-const DATABASE_DIRECTORIES: &str =
+pub(super) const DATABASE_DIRECTORIES: &str =
     "base global pg_commit_ts pg_dynshmem pg_logical pg_multixact pg_notify pg_replslot
     pg_serial pg_snapshots pg_stat pg_stat_tmp pg_subtrans pg_tblspc pg_twophase pg_wal pg_xact";
 /// The error of a rewind that has not begun, since version 14 and before.
@@ -112,7 +112,8 @@ impl Postgres<'_> {
     /// them, and the copy notes how far it must get.
     fn replace_with(&mut self, new: &Path, primary: &Peer) -> Result<()> {
         remove_state_of_source(new)?;
-        if self.has_data() {
+        // Data that was discarded for this copy has confirmed commits too.
+        if self.has_data() || self.marker(Marker::ForceRebuild).exists() {
             self.check_no_foreign_server()?;
             self.stop_for_restart()?;
             let timeline = primary.upstream.history.end.timeline;
@@ -200,13 +201,35 @@ impl Postgres<'_> {
         })
     }
 
-    fn staging(&self) -> Result<PathBuf> {
+    pub(super) fn staging(&self) -> Result<PathBuf> {
         let new = files::with_suffix(&self.parameters.data, files::UNFINISHED);
         files::remove_tree(&new)?;
         Ok(new)
     }
 
-    fn install(&mut self, new: &Path) -> Result<()> {
+    /// Deletes the tables and the WAL. The other files go to `kept/` with the next copy.
+    pub fn discard(&mut self) -> Result<()> {
+        self.stop_for_restart()?;
+        // A former primary may have the only copy of some WAL that an archive still needs.
+        self.set_aside_unarchived()?;
+        let (data, prefix) = (&self.parameters.data, format!("PG_{}_", self.version()?));
+        files::write(&self.marker(Marker::Rewinding), "")?;
+        for tablespace in
+            files::names(&data.join("pg_tblspc")).into_iter().map(|id| data.join("pg_tblspc").join(id))
+        {
+            for name in files::names(&tablespace).into_iter().filter(|name| name.starts_with(&prefix)) {
+                files::remove_tree(&tablespace.join(name))?;
+            }
+        }
+        let wal = data.join("pg_wal");
+        for name in files::names(&wal).into_iter().filter(|name| Position::of_segment(name, 0).is_some()) {
+            files::remove(&wal.join(name))?;
+        }
+        Ok(files::remove_tree(&data.join("base"))?)
+    }
+
+    /// Moves the data to `kept/`, and `new` into its place. Leaves PostgreSQL stopped.
+    pub fn install(&mut self, new: &Path) -> Result<()> {
         let data = &self.parameters.data;
         files::write(&new.join(InData::StandbySignal.name()), "")?;
         self.check_no_foreign_server()?;
@@ -257,7 +280,7 @@ impl Postgres<'_> {
 
 /// A primary still has these files for a moment after its promotion, and a backup may have them too. With them, the copy
 /// would count as a restore, which is never promoted, and would archive the primary's unarchived WAL.
-fn remove_state_of_source(copy: &Path) -> Result<()> {
+pub(super) fn remove_state_of_source(copy: &Path) -> Result<()> {
     for file in [InData::RecoverySignal, InData::Demoted] {
         files::remove(&copy.join(file.name()))?;
     }

@@ -5,10 +5,12 @@
 //! to the database's disk only on another thread, so it can still report a disk that hangs.
 
 mod commits;
+mod kept_wal;
 mod logical_slots;
 mod preferences;
 mod primary;
 mod standby;
+mod tasks;
 
 use std::{
     sync::{
@@ -22,7 +24,7 @@ use std::{
 use tasuki_agents::answer_probes;
 use tasuki_core::postgresql::{Record, Replica, promotion::FORBIDDEN_SCORE, record::Request, wal::Position};
 
-use self::{primary::Primary, standby::Follower};
+use self::{kept_wal::WalKeeper, primary::Primary, standby::Follower, tasks::Tasks};
 use crate::{
     Error, Result,
     connection::{QUERY_TIMEOUT, ping},
@@ -86,6 +88,8 @@ pub(crate) fn run(parameters: &Parameters, runtime: &Runtime, environment: &Envi
             instance,
             primary: None,
             follower: Follower::default(),
+            tasks: Tasks::default(),
+            wal: WalKeeper::default(),
             refresh: Timer::default(),
             ping: Timer::default(),
         }
@@ -124,10 +128,14 @@ impl<T> Default for Background<T> {
 impl<T: Send + 'static> Background<T> {
     /// Does nothing while work runs, its result has not been taken, or the last began less than `pause` ago.
     fn begin(&mut self, pause: Duration, work: impl FnOnce() -> T + Send + 'static) {
-        if self.0.is_none() && self.1.is_due() {
+        if self.is_ready() {
             self.0 = thread::Builder::new().spawn(work).ok();
             self.1.set(pause);
         }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.0.is_none() && self.1.is_due()
     }
 
     fn take(&mut self) -> Option<T> {
@@ -177,6 +185,8 @@ struct Supervisor<'a> {
     instance: Instance<'a>,
     primary: Option<Primary>,
     follower: Follower,
+    tasks: Tasks,
+    wal: WalKeeper,
     refresh: Timer,
     ping: Timer,
 }
@@ -261,6 +271,15 @@ impl Supervisor<'_> {
             instance.refresh()?;
             self.refresh.set(SLOW_INTERVAL);
         }
+        let had_task = instance.snapshot.task.is_some();
+        if let Some(status) = self.tasks.round(instance)? {
+            return Ok(status);
+        }
+        if had_task && instance.snapshot.task.is_none() {
+            // Its data may be another now.
+            self.follower = Follower::default();
+        }
+        self.wal.round(instance);
         let record = instance.snapshot.record().cloned();
         let status = match record {
             _ if !(is_running && instance.postgres.is_primary()) => {

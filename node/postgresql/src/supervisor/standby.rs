@@ -345,14 +345,15 @@ impl Follower {
             return Ok(format!("{why}, even after a base backup (TSK-1965)"));
         }
         if !self.rebuild_failure.1.is_due() {
-            return Ok(format!("{} (TSK-1965)", self.rebuild_failure.0));
+            return Ok(self.rebuild_failure.0.clone());
         }
         let occupied = primary.occupied_tablespaces();
         if let Some(path) = occupied.iter().find(|path| !instance.postgres.owns_tablespace(path)) {
-            self.rebuild_failure.0 =
-                format!("{} may belong to another database; move it away", path.display());
-            self.rebuild_failure.1.set(SLOW_INTERVAL);
-            return Ok(format!("{} (TSK-1965)", self.rebuild_failure.0));
+            let why = format!("{} may belong to another database; move it away (TSK-1965)", path.display());
+            return Ok(self.postpone_rebuild(why, SLOW_INTERVAL));
+        }
+        if let Err(why) = instance.postgres.check_room_for(primary) {
+            return Ok(self.postpone_rebuild(why.to_string(), RETRY_DELAY));
         }
         // The command would write into the tablespaces of the old data.
         let has_command = !instance.parameters.create_standby.is_empty() && occupied.is_empty();
@@ -373,9 +374,7 @@ impl Follower {
                 &format!("copying the database from {}, because {why}", record.primary),
             )?;
             if let Err(error) = instance.postgres.rebuild(primary, method) {
-                self.rebuild_failure.0 = error.to_string();
-                self.rebuild_failure.1.set(RETRY_DELAY);
-                return Ok(format!("{error} (TSK-1965)"));
+                return Ok(self.postpone_rebuild(format!("{error} (TSK-1965)"), RETRY_DELAY));
             }
         }
         files::remove(&request)?;
@@ -384,6 +383,13 @@ impl Follower {
         (self.has_fresh_copy, self.reads_archive) = (method == Method::BaseBackup, method == Method::Command);
         let status = start(instance, self.reads_archive.then_some(primary.upstream.history.end.timeline))?;
         following.map(|()| status)
+    }
+
+    /// Returns the status until the next try.
+    fn postpone_rebuild(&mut self, why: String, delay: Duration) -> String {
+        self.rebuild_failure.0.clone_from(&why);
+        self.rebuild_failure.1.set(delay);
+        why
     }
 }
 
