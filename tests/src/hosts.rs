@@ -32,7 +32,7 @@ use std::{
     io,
     net::{IpAddr, SocketAddr},
     path::{Path, PathBuf},
-    process::{Child, Output, Stdio},
+    process::{Child, Command, Output, Stdio},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -267,12 +267,14 @@ impl Cluster {
 
     /// Runs a `tasuki` command on a server, with its data directory.
     pub fn tasuki(&self, server: usize, args: &[&str]) -> io::Result<Output> {
-        self.lab
-            .command(server, &self.version(server).program)?
-            .arg("--data")
-            .arg(self.data(server))
-            .args(args)
-            .output()
+        self.command(server)?.args(args).output()
+    }
+
+    /// The `tasuki` of a server, without arguments.
+    pub fn command(&self, server: usize) -> io::Result<Command> {
+        let mut command = self.lab.command(server, &self.version(server).program)?;
+        command.arg("--data").arg(self.data(server));
+        Ok(command)
     }
 
     /// Replaces the configuration through a server.

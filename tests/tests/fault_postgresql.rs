@@ -8,9 +8,11 @@ mod damage;
 mod forced;
 mod logical;
 mod maintenance;
+mod major_upgrade;
 mod mistakes;
 mod rehearsal;
 mod snapshot;
+mod space;
 mod stage;
 mod upgrade;
 

@@ -83,6 +83,8 @@ const OFFLINE_COMMANDS: &[(&str, &str)] = &[
     ("import", "converts files before there is a cluster"),
     ("postgresql status", "combines `cluster status` with the attributes that `registry list` shows"),
     ("postgresql restart", "restarts instances and moves a group, as `resource restart` and `group move` do"),
+    ("postgresql restore", "stops and starts the database, and gives a replica its tasks with `Agent/Note`"),
+    ("postgresql upgrade", "does the same, and changes `bindir` as `resource modify` does"),
     ("postgresql forget-slot", "deletes the slot's attribute with `Agent/Note`"),
     ("single init", "creates the server, before its node runs"),
     ("single open", "changes the configuration and pushes it, as `config push` does"),

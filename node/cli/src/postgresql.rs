@@ -1,4 +1,8 @@
-//! `tasuki postgresql status | restart | promote | rebuild | forget-slot`
+//! `tasuki postgresql status | restart | promote | rebuild | restore | upgrade | forget-slot`
+
+mod restore;
+mod steps;
+mod upgrade;
 
 use std::{process::ExitCode, time::Duration};
 
@@ -14,6 +18,7 @@ use tasuki_core::{
     internal::{
         logical_slots::{self, Slot},
         replica_requests::ReplicaRequest,
+        replica_tasks::Work,
     },
     postgresql::record::Request,
     registry::State,
@@ -79,7 +84,20 @@ enum Verb {
         /// The standby
         #[arg(long, value_name = "SERVER")]
         server: String,
+        /// Delete the old tables and WAL first, to make room for the copy
+        #[arg(long)]
+        discard: bool,
     },
+    /// Stop the database, restore a backup on one server, promote it, and rebuild the standbys
+    ///
+    /// It runs the resource's restore_backup. Every server moves its present data to kept/. Without a target, the
+    /// recovery continues to the end of the archive.
+    Restore(restore::RestoreArgs),
+    /// Upgrade the database to a new major version with pg_upgrade, and rebuild the standbys
+    ///
+    /// It checks first, while the database still serves. After an interruption, run it again. It can be undone until
+    /// the new version has been promoted.
+    Upgrade(upgrade::UpgradeArgs),
     /// Accept the loss of a logical replication slot; one in logical_slots is then created again
     ForgetSlot {
         /// The resource
@@ -128,9 +146,14 @@ pub(crate) async fn perform(context: &Context, arguments: PostgresqlArgs) -> Res
         Verb::Promote { resource, server, accept_loss } => {
             promote(context, &client, &resource, &ServerName::new(server), accept_loss).await
         }
-        Verb::Rebuild { resource, server } => {
+        Verb::Rebuild { resource, server, discard: false } => {
             rebuild(context, &client, &resource, &ServerName::new(server)).await
         }
+        Verb::Rebuild { resource, server, discard: true } => {
+            discard(context, &client, &resource, &ServerName::new(server)).await
+        }
+        Verb::Restore(arguments) => restore::perform(context, &client, arguments).await,
+        Verb::Upgrade(arguments) => upgrade::perform(context, &client, arguments).await,
         Verb::ForgetSlot { resource, slot, accept_loss } => {
             forget_slot(context, &client, &resource, &slot, accept_loss).await
         }
@@ -206,6 +229,34 @@ async fn rebuild(
     let primary = database.with_role(Role::Primary).next().map_or("the primary", ServerName::as_str);
     let when = if database.on(server)?.is_running { "" } else { " when its instance starts" };
     show_next(context, &accepted, resource, &format!("{server} will copy the database from {primary}{when}"))
+}
+
+async fn discard(
+    context: &Context,
+    client: &Client,
+    resource: &str,
+    server: &ServerName,
+) -> Result<ExitCode, AppError> {
+    let steps = steps::Steps::begin(context, client, resource).await?;
+    let (state, groups) = (read_state(client).await?, client.cluster_status().await?.groups);
+    let request =
+        ReplicaRequest { resource: &resource.into(), server, request: Request::Rebuild, accepts_loss: false };
+    check(request, &state, &groups)?;
+    let accepted = steps.assign(server, Work::Discard).await?;
+    if !steps.is_running(server).await? {
+        let next = format!("{server} will delete its data when its instance starts, unless it reboots first");
+        return show_next(context, &accepted, resource, &next);
+    }
+    let hint = format!("`tasuki postgresql status {resource}` shows whether {server} has deleted its data");
+    if !steps.finishes(&hint, steps.await_outcome(server)).await? {
+        return Ok(interrupted());
+    }
+    show_next(
+        context,
+        &accepted,
+        resource,
+        &format!("{server} has deleted its data, and copies the database"),
+    )
 }
 
 /// A node of version 0.2.0 has no call for a request, so this checks it and writes the attribute, as the call would.
@@ -369,6 +420,11 @@ fn slot_at_risk(state: &State, group: &GroupName, database: &Database) -> Option
     Some((losses.first()?.1.to_owned(), role.clone()))
 }
 
+/// The primary's report may be older than a restart, but the instance's own status is not.
+fn streams(instance: &Instance) -> bool {
+    instance.role != Role::Disconnected && instance.status.contains("synchronous standby of")
+}
+
 /// Waits until `server` streams, and there are as many synchronous standbys as before.
 async fn await_standbys(
     context: &Context,
@@ -381,10 +437,7 @@ async fn await_standbys(
     loop {
         let now = read_database(client, resource).await?;
         let instance = now.on(server)?;
-        // The primary's report may be older than the restart, but the instance's own status is not.
-        let streams =
-            instance.role != Role::Disconnected && instance.status.contains("synchronous standby of");
-        if streams && now.with_role(Role::Synchronous).count() >= synchronous {
+        if streams(instance) && now.with_role(Role::Synchronous).count() >= synchronous {
             return Ok(());
         }
         progress.show(instance)?;

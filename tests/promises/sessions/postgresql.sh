@@ -3,7 +3,7 @@
 . "$(dirname "$0")/common.sh"
 
 chmod 755 .
-install -d -o postgres -m 700 pg-{kiki,lala,mimi}
+install -d -o postgres -m 700 pg-{kiki,lala,mimi} backup
 (umask 077 && echo 'a long password' >password)
 own() {
   # Connections would otherwise come from 127.0.0.1, which is no server's address.
@@ -20,6 +20,8 @@ cardinality = "uniform"
 bindir = "$3"
 network = "lan"
 password_file = "$PWD/password"
+restore_backup = "cp -a $PWD/backup/base/. \$PGDATA"
+parameters = { restore_command = "cp $PWD/backup/base/pg_wal/%f %p" }
 per_server = { $(own kiki 127.88.1.1), $(own lala 127.88.1.2), $(own mimi 127.88.1.3) }
 [[group]]
 name = "db"
@@ -31,6 +33,12 @@ await shows '("role":"a?synchronous".*){2}' postgresql status pg
 pin postgresql status pg
 await scrape tasuki_postgresql_
 pin postgresql restart pg
+setpriv --reuid=postgres --regid=postgres --init-groups "$3/pg_basebackup" -h "$PWD/pg-kiki" -c fast -D backup/base
+pin postgresql restore pg --server=kiki --accept-loss
+# As an upgrade that was interrupted before its first step, which needs no second version of PostgreSQL.
+origin=$(tasuki --json registry list notes | grep -o 'origin=[^ ]*' | tail -n 1)
+tasuki __stand-in crm_attribute -- --type crm_config --name pg-upgrade --update "{^origin^:^${origin#*=}^,^from^:^$3^,^to^:^/new^}"
+pin postgresql upgrade pg --undo
 # As a primary records a slot that it lacks.
 tasuki __stand-in crm_attribute -- --type crm_config --name pg-slot:cdc --update lost
 pin postgresql forget-slot pg --slot=cdc --accept-loss

@@ -55,6 +55,7 @@ fn debians_layout_with_a_tablespace_linked_wal_and_tls_is_taken_over() {
         stage.sh(
             server,
             "initdb -N -D main -X $PWD/wal -A peer --locale=C.UTF-8 && mkdir etc && mv main/pg_*.conf main/postgresql.conf etc
+             ln -s ../debian.log etc/log
              openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout etc/key -out etc/crt
              printf \"%s = '%s'\\n\" hba_file $PWD/etc/pg_hba.conf ident_file $PWD/etc/pg_ident.conf listen_addresses '*' \
                  data_directory $PWD/main ssl on ssl_key_file $PWD/etc/key ssl_cert_file $PWD/etc/crt wal_keep_size 1GB cluster_name 15/main \
@@ -93,6 +94,7 @@ fn debians_layout_with_a_tablespace_linked_wal_and_tls_is_taken_over() {
         stage.sql(1, "SELECT count(*) FROM pg_stat_ssl JOIN pg_stat_replication USING (pid) WHERE ssl AND state <> 'startup'"),
         "2"
     );
+    stage.sh(1, "grep 'ready to accept connections' debian.log && test ! -e log/start.log");
     stage.switch_over(0);
     stage.tasuki(&format!("postgresql rebuild pg --server {}", SERVERS[1]));
     until("the new copy", || stage.directory(1).join("kept").exists());

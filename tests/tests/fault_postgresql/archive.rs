@@ -93,6 +93,53 @@ fn standbys_that_are_made_from_a_backup_join_a_restored_primary() {
     promote_restore(&stage, server);
 }
 
+#[test]
+fn a_restore_is_one_command_and_one_that_fails_loses_nothing() {
+    let Some(stage) = Stage::form() else { return };
+    let (archive, backups) = (stage.shared_directory("archive"), stage.shared_directory("backups"));
+    let backup = backups.join("base").display().to_string();
+    let command =
+        format!("cp -a {backup}/. $PGDATA && echo $TASUKI_TARGET_TYPE=$TASUKI_TARGET >{backup}.target");
+    stage.begin(&format!("restore_backup = \"{command}\"\n{}", archive_settings(&archive)));
+    let primary = stage.primary();
+    let [server, damaged] = Stage::others(primary);
+    let restore =
+        |server: usize, rest: &str| format!("postgresql restore pg --server {} {rest}", SERVERS[server]);
+    stage.fails(&restore(server, "--to-name good"), "add --accept-loss");
+    stage.fails(&restore(server, "--to-time soon --accept-loss"), "nothing was changed");
+    assert_eq!(stage.primary(), primary);
+    stage.fails(&restore(server, "--accept-loss"), "the restore command has failed");
+    stage.tasuki("resource start pg");
+    stage.tasuki("group start db");
+    stage.check_rows();
+
+    let primary = stage.primary();
+    stage.sh(primary, &format!("pg_basebackup -c fast -D {backup}"));
+    stage.write();
+    let abandoned = stage.instances()[primary]["timeline"].clone();
+    // These are in a segment that has not been archived yet.
+    stage.sql(primary, "SELECT pg_create_restore_point('it''s'); DELETE FROM public.t");
+    stage.tasuki(&restore(server, "--to-name it's --accept-loss"));
+    assert_eq!(fs::read_to_string(format!("{backup}.target")).unwrap(), "name=it's\n");
+    assert_eq!(stage.primary(), server);
+    stage.check_rows();
+    assert!(ALL.iter().all(|server| stage.sh(*server, "cat kept/*/PG_VERSION").len() > 1));
+
+    // Without a target, and on a server whose data cannot start.
+    stage.stop();
+    stage.sh(damaged, "rm data/global/pg_control");
+    let moved = archive.with_extension("moved");
+    fs::rename(&archive, &moved).unwrap();
+    stage.fails(&restore(damaged, "--accept-loss"), "the archive does not return");
+    fs::rename(&moved, &archive).unwrap();
+    stage.tasuki(&restore(damaged, "--accept-loss"));
+    stage.check_rows();
+
+    // The deletion is still there, on the abandoned timeline.
+    stage.tasuki(&restore(server, &format!("--timeline {abandoned} --accept-loss")));
+    assert_eq!(stage.sql(server, "SELECT count(*) FROM public.t"), "0");
+}
+
 /// Its control file is then past the fork, and it has the history file of the primary's timeline.
 #[test]
 fn standbys_rejoin_after_a_restart_on_the_abandoned_timeline() {

@@ -26,7 +26,7 @@ fn a_lost_standby_is_released_although_the_files_have_mistakes() {
     stage.sh(
         primary,
         "cp data/postgresql.conf saved; rm data/gone.conf; echo work_men = 8MB >data/conf.d/own.conf
-         printf 'wal_keep_size = 77MB\\nunfinished =' >>data/postgresql.conf
+         printf 'maintenance_work_mem = 77MB\\nunfinished =' >>data/postgresql.conf
          echo by hand hunter2 >>data/postgresql.auto.conf",
     );
     stage.sh(other, "echo work_men = 1 >>data/postgresql.conf");
@@ -35,7 +35,7 @@ fn a_lost_standby_is_released_although_the_files_have_mistakes() {
     stage.write();
     assert!(stage.sql(primary, "SHOW synchronous_standby_names").contains(SERVERS[other]));
     assert_eq!(stage.sql(primary, values), "7MB9MB");
-    assert_eq!(stage.sql(primary, "SHOW wal_keep_size"), "77MB");
+    assert_eq!(stage.sql(primary, "SHOW maintenance_work_mem"), "77MB");
     let files = stage.sh(primary, "cat data/postgresql.conf data/*.disabled data/conf.d/own.conf");
     let disabled: Vec<&str> = files.lines().filter_map(|line| line.strip_prefix(DISABLED)).collect();
     assert_eq!(disabled, ["include 'gone.conf'", "unfinished =", "by hand hunter2", "work_men = 8MB"]);

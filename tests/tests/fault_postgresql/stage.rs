@@ -5,7 +5,7 @@ use std::{
     fs,
     os::unix::fs::PermissionsExt as _,
     path::PathBuf,
-    process::{Command, Output},
+    process::{Child, Command, Output, Stdio},
     time::Duration,
 };
 
@@ -152,9 +152,26 @@ impl Stage {
         self.database.power_on(server).unwrap();
     }
 
+    /// Waits until every server holds a lease.
+    pub fn await_servers(&self) {
+        let has_lease = |server: usize| {
+            let status = self.database.cluster().tasuki(server, &["--json", "status"]).unwrap();
+            let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
+            let mut all = status["servers"].as_array().into_iter().flatten();
+            all.any(|it| it["name"] == SERVERS[server] && it["lease_left_ms"].as_u64() > Some(0))
+        };
+        until("all servers", || (0..SERVERS.len()).all(has_lease));
+    }
+
     pub fn run(&self, line: &str) -> Output {
         let server = (0..SERVERS.len()).find(|server| self.lab().is_on(*server)).unwrap();
         self.database.cluster().tasuki(server, &line.split(' ').collect::<Vec<_>>()).unwrap()
+    }
+
+    /// Starts a command on one server, with its progress on a pipe.
+    pub fn spawn(&self, server: usize, line: &str) -> Child {
+        let mut command = self.database.cluster().command(server).unwrap();
+        command.args(line.split(' ')).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap()
     }
 
     pub fn tasuki(&self, line: &str) -> String {
@@ -167,6 +184,12 @@ impl Stage {
             let alerts = String::from_utf8_lossy(&self.run("alert list").stdout).into_owned();
             panic!("{why}{}", alerts.lines().rev().take(5).collect::<Vec<_>>().join("\n"))
         })
+    }
+
+    /// Checks that a command fails, with `text` in its error.
+    pub fn fails(&self, line: &str, text: &str) {
+        let why = printed(line, &self.run(line)).expect_err(line);
+        assert!(why[line.len()..].contains(text), "{why}");
     }
 
     pub fn succeeds(&self, line: &str) -> bool {
@@ -278,7 +301,11 @@ impl Stage {
     }
 
     pub fn http(&self, server: usize, port: u16) -> u16 {
-        let url = format!("http://{}:{port}/", Network::Public.address(server));
+        self.http_path(server, port, "/")
+    }
+
+    pub fn http_path(&self, server: usize, port: u16, path: &str) -> u16 {
+        let url = format!("http://{}:{port}{path}", Network::Public.address(server));
         self.sh(server, &format!("curl -s --noproxy '*' -o /dev/null -w '%{{http_code}}' {url} || true"))
             .parse()
             .unwrap()

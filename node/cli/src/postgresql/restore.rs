@@ -1,0 +1,105 @@
+//! `tasuki postgresql restore`
+
+use std::process::ExitCode;
+
+use clap::Args;
+use tasuki_app::{AppError, internal::database::Role};
+use tasuki_core::{
+    ids::ServerName,
+    internal::replica_tasks::{Target, Work},
+    postgresql::Record,
+};
+use tasuki_rpc::client::Client;
+
+use super::{
+    await_promotable, read_state,
+    steps::{Steps, with_advice},
+};
+use crate::Context;
+
+#[derive(Debug, Args)]
+pub(super) struct RestoreArgs {
+    /// The resource
+    resource: String,
+    /// The server that restores the backup, and becomes the primary
+    #[arg(long, value_name = "SERVER")]
+    server: String,
+    /// Recover to this time, such as '2027-01-05 14:30:00+09'
+    #[arg(long, value_name = "TIME", group = "target")]
+    to_time: Option<String>,
+    /// Recover to this position in the WAL
+    #[arg(long, value_name = "LSN", group = "target")]
+    to_lsn: Option<String>,
+    /// Recover to this restore point
+    #[arg(long, value_name = "NAME", group = "target")]
+    to_name: Option<String>,
+    /// Follow this timeline instead of the newest, to reach commits that an earlier restore gave up
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+    timeline: Option<u32>,
+    /// Confirm that every commit after the target is lost
+    #[arg(long)]
+    accept_loss: bool,
+    /// Also stop the groups that depend on the database's group
+    #[arg(long)]
+    force: bool,
+}
+
+pub(super) async fn perform(
+    context: &Context,
+    client: &Client,
+    arguments: RestoreArgs,
+) -> Result<ExitCode, AppError> {
+    let RestoreArgs { resource, server, to_time, to_lsn, to_name, timeline, accept_loss, force } = arguments;
+    let target = to_time.map(Target::Time).or(to_lsn.map(Target::Lsn)).or(to_name.map(Target::Name));
+    let (steps, server) = (Steps::begin(context, client, &resource).await?, ServerName::new(server));
+    // The check spares a database that serves. An instance with damaged data would not get as far as answering.
+    let can_check = steps.database().await?.on(&server)?.role != Role::Disconnected;
+    if !accept_loss {
+        let end = if target.is_some() { "the target" } else { "the end of the archive" };
+        return Err(AppError::Invalid(format!("every commit after {end} would be lost; add --accept-loss")));
+    }
+    let restore = async {
+        if can_check {
+            let checked = steps.perform(&server, Work::CheckRestore { target: target.clone() }).await;
+            checked.map_err(|error| with_advice(error, "nothing was changed"))?;
+        }
+        let because = format!("restore of {resource}");
+        steps.stop_group(force, &because).await?;
+        // Otherwise one of them, which has every commit, would be promoted if the restored server failed.
+        steps.stop_instances().await?;
+        let record = read_state(client).await?.database(&resource).map(|database| database.record);
+        let holder = record.iter().flat_map(Record::holders).find(|holder| **holder != server);
+        let back = holder.map(|holder| {
+            let group = &steps.group;
+            format!(", or return to the present data with `tasuki resource start {resource}` and `tasuki group start {group} --on {holder}`")
+        });
+        let advice =
+            format!("the database is stopped: repeat the restore{} (TSK-1987)", back.unwrap_or_default());
+        recover(&steps, &server, Work::Restore { target, timeline })
+            .await
+            .map_err(|error| with_advice(error, &advice))?;
+        steps.start_group(Some(&server), &because).await?;
+        if let Some(abandoned) = record.and_then(|record| record.timeline) {
+            steps.say(&format!(
+                "a restore to one of the commits that were given up needs --timeline {abandoned}"
+            ));
+        }
+        steps.say(&format!("the restored database runs on {server}; rebuilding the standbys"));
+        steps.join_standbys().await
+    };
+    steps
+        .run(
+            &format!("`tasuki postgresql status {resource}` shows the state, and TSK-1987 how to continue"),
+            restore,
+        )
+        .await
+}
+
+/// Returns when the replica has reached the target, and may be promoted.
+async fn recover(steps: &Steps<'_>, server: &ServerName, restore: Work) -> Result<(), AppError> {
+    steps.say(&format!("restoring the backup on {server}"));
+    steps.perform(server, restore).await?;
+    steps.say("replaying the archive");
+    steps.perform(server, Work::AcceptRestore).await?;
+    await_promotable(steps.context, &steps.client, steps.resource, server).await
+}
