@@ -275,6 +275,22 @@ fn a_report_on_a_standby_is_ended_and_a_silent_recovery_is_promoted() {
 }
 
 #[test]
+fn a_report_on_every_standby_does_not_hold_up_a_role_that_waits_for_the_replay() {
+    let keys = "max_lag = \"1 MiB\"\nparameters = { max_standby_streaming_delay = -1 }";
+    let Some(stage) = Stage::start(keys) else { return };
+    stage.tasuki("resource modify pg --attr require_standby=false");
+    let primary = stage.primary();
+    stage.sql(primary, "CREATE ROLE reader; ALTER ROLE reader SET synchronous_commit = remote_apply; CREATE TABLE public.locked ()");
+    for server in Stage::others(primary) {
+        until("the table", || stage.sql(server, "SELECT to_regclass('public.locked') IS NOT NULL") == "t");
+        stage.in_background(server, "BEGIN; TABLE public.locked; SELECT pg_sleep(600)");
+    }
+    stage.sql(primary, "DROP TABLE public.locked");
+    stage.sql(primary, "SELECT pg_logical_emit_message(true, 'test', repeat('x', 3000000))");
+    until("no synchronous standby", || stage.sql(primary, "SHOW synchronous_standby_names").is_empty());
+}
+
+#[test]
 fn a_paused_standby_that_has_lost_its_stream_connects_again_without_a_restart() {
     let Some(stage) = Stage::start("") else { return };
     let primary = stage.primary();

@@ -36,6 +36,10 @@ const IDENTITY_QUERY: &str = "SELECT json_build_array((pg_control_system()).syst
 const SUBSCRIPTIONS_QUERY: &str = "SELECT count(*) FROM pg_subscription \
      WHERE subenabled AND lower(subsynccommit) NOT IN ('on', 'true', 'yes', '1', 'remote_apply')";
 
+/// Whether a role or a database waits for the standbys' replay, although the server's own setting does not.
+const REMOTE_APPLY_QUERY: &str = "SELECT to_json(EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) setting \
+     WHERE lower(setting) = 'synchronous_commit=remote_apply'))";
+
 /// The setting is read before the position, and both before the senders.
 const ACTIVITY_QUERY: &str = "SELECT json_build_object(
     'setting', current_setting('synchronous_standby_names'), 'flushed', pg_current_wal_flush_lsn() - '0/0',
@@ -102,6 +106,7 @@ pub(super) struct Primary {
     slots: SlotKeeper,
     preferences: Preferences,
     asynchronous_subscriptions: u32,
+    some_wait_for_replay: bool,
     /// Why the replication role has not got its rights. They are granted once, so an operator can still revoke them.
     grant_failure: Option<Error>,
 }
@@ -128,6 +133,7 @@ impl Primary {
             slots: SlotKeeper::default(),
             preferences: Preferences::default(),
             asynchronous_subscriptions: 0,
+            some_wait_for_replay: false,
             grant_failure,
         })
     }
@@ -209,7 +215,8 @@ impl Primary {
             flushed: Lsn(activity.flushed),
             senders: &senders,
         };
-        let record = self.reconcile(instance, record, sample, activity.waits_for_replay)?;
+        let record =
+            self.reconcile(instance, record, sample, activity.waits_for_replay || self.some_wait_for_replay)?;
 
         let mut health = Health::default();
         (health.term, health.obstacle) = (self.term, self.obstacle(instance, symptoms));
@@ -229,7 +236,7 @@ impl Primary {
         self.preferences.review(instance)?;
         // A catalog may have to be read from the disk.
         if has_disk {
-            self.review_logical_replication(instance, is_due)?;
+            self.review_catalogs(instance, is_due)?;
         }
         if let Some(why) = &self.grant_failure {
             status += &format!("; the replication role has not got its rights: {why}");
@@ -243,11 +250,12 @@ impl Primary {
                 .unwrap_or_default())
     }
 
-    /// Reviews the logical slots, and counts the subscriptions for the next report.
-    fn review_logical_replication(&mut self, instance: &mut Instance<'_>, is_due: bool) -> Result<()> {
+    /// Reviews the logical slots, and reads what the next rounds need to know of subscriptions, roles and databases.
+    fn review_catalogs(&mut self, instance: &mut Instance<'_>, is_due: bool) -> Result<()> {
         self.slots.round(instance, self.term)?;
         if is_due {
             self.asynchronous_subscriptions = instance.postgres.value(SUBSCRIPTIONS_QUERY)?;
+            self.some_wait_for_replay = instance.postgres.value(REMOTE_APPLY_QUERY)?;
         }
         Ok(())
     }
