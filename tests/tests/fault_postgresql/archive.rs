@@ -114,7 +114,8 @@ fn a_restore_is_one_command_and_one_that_fails_loses_nothing() {
     stage.check_rows();
 
     let primary = stage.primary();
-    stage.sh(primary, &format!("pg_basebackup -c fast -D {backup}"));
+    stage.write_and_record();
+    stage.sh(primary, &format!("pg_basebackup -c fast -D {backup} && test -e {backup}/tasuki.acknowledged"));
     stage.write();
     let abandoned = stage.instances()[primary]["timeline"].clone();
     // These are in a segment that has not been archived yet.
@@ -133,6 +134,14 @@ fn a_restore_is_one_command_and_one_that_fails_loses_nothing() {
     stage.fails(&restore(damaged, "--accept-loss"), "the archive does not return");
     fs::rename(&moved, &archive).unwrap();
     stage.tasuki(&restore(damaged, "--accept-loss"));
+    stage.check_rows();
+
+    // This backup is now from before two restores. The way back must not take it for a split brain.
+    let mut command = stage.spawn(server, &restore(server, "--to-name never --accept-loss"));
+    stage.await_status(server, "its WAL ends before the recovery target");
+    command.kill().and_then(|()| command.wait()).unwrap();
+    stage.tasuki("resource start pg");
+    stage.tasuki(&format!("group start db --on {}", SERVERS[damaged]));
     stage.check_rows();
 
     // The deletion is still there, on the abandoned timeline.

@@ -78,6 +78,10 @@ impl Postgres<'_> {
         let timeline = timeline.map(|timeline| line("recovery_target_timeline", &timeline.to_string()));
         files::write(&file, &kept.chain(added).chain(timeline).collect::<String>())?;
         remove_state_of_source(new)?;
+        // The backup still has these commits. With the note, an abandoned restore would count as a split brain.
+        for file in [InData::Acknowledged, InData::AcknowledgedIn] {
+            files::remove(&new.join(file.name()))?;
+        }
         files::write(&new.join(InData::RecoverySignal.name()), "")?;
         // The command need not have flushed anything.
         run(parameters.command("sync").arg("-f").arg(new)).map(drop)

@@ -25,6 +25,7 @@ use crate::{
 };
 
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+const SCRIPT_REMOVED: &str = "(Tasuki has removed that script; the old data goes to kept/)";
 /// Files in the working directory. One exists if `pg_wal` is a link, and the other has the name of the new version's
 /// directory in each tablespace, which only the new programs can tell.
 const LINKED_WAL: &str = "linked-wal";
@@ -105,6 +106,11 @@ impl Postgres<'_> {
             true => Ok(()),
             false => fail(format!("it has no complete data for version {own}, so undo the upgrade")),
         }
+    }
+
+    /// Whether the data is from an earlier major version than the programs.
+    pub fn has_earlier_version(&self) -> Result<bool> {
+        Ok((1..self.parameters.major_version()?).contains(&self.version()?))
     }
 
     /// Whether the data is an installed upgrade that has never accepted a commit, and `bindir` is the old one again.
@@ -220,7 +226,8 @@ impl<'a> Conversion<'a> {
             spawn(upgrade.stdout(Stdio::from(file.try_clone()?)).stderr(Stdio::from(file)))?.wait()?;
         // It names the old data by the path that the new data will have.
         files::remove(&work.join("delete_old_cluster.sh"))?;
-        let output = files::read(&log)?.unwrap_or_default();
+        let output =
+            files::read(&log)?.unwrap_or_default().replace("./delete_old_cluster.sh", SCRIPT_REMOVED);
         let reports = reports_in(&work).into_iter().chain(reports_in(&new.data.join("pg_upgrade_output.d")));
         files::write(&log, &std::iter::once(output.clone()).chain(reports).collect::<String>())?;
         if status.success() {

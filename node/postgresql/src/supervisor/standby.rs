@@ -23,7 +23,7 @@ use crate::{
 /// The status of an instance that needs a restart, a rewind or a copy during a maintenance.
 const DEFERRED: &str = "it rejoins when its maintenance has ended";
 const MISSES_TARGET: &str = "not promotable: its WAL ends before the recovery target; check the archive, \
-     or remove the target and restart it (TSK-1963)";
+     or choose an earlier target (TSK-1963)";
 const REQUESTED: &str = "an operator has asked for it";
 
 #[derive(Debug, Default)]
@@ -116,7 +116,14 @@ impl Follower {
         Ok(match objection {
             None if seen.replica.is_forced => format!("its promotion is forced, {}", self.last_outcome),
             None => format!("has every commit, {}", self.last_outcome),
-            Some(_) if seen.misses_target() => MISSES_TARGET.to_owned(),
+            Some(_) if seen.misses_target() => format!("{MISSES_TARGET}; {}", self.last_outcome),
+            Some(_) if seen.replica.is_restored && instance.snapshot.task.is_some() => {
+                "not promotable: recovering from the backup".to_owned()
+            }
+            // A backup may be from an earlier history, or from another server.
+            Some(_) if seen.replica.is_restored => {
+                format!("not promotable: {}; {}", Objection::Restored, self.last_outcome)
+            }
             Some(why) => format!("not promotable: {why}; {}", self.last_outcome),
         })
     }
@@ -355,8 +362,10 @@ impl Follower {
         if let Err(why) = instance.postgres.check_room_for(primary) {
             return Ok(self.postpone_rebuild(why.to_string(), RETRY_DELAY));
         }
-        // The command would write into the tablespaces of the old data.
-        let has_command = !instance.parameters.create_standby.is_empty() && occupied.is_empty();
+        // The command would write into the tablespaces of the old data. Just after an upgrade, it has only old backups.
+        let has_command = !instance.parameters.create_standby.is_empty()
+            && occupied.is_empty()
+            && !instance.postgres.has_earlier_version()?;
         let mut method = Method::BaseBackup;
         if has_command && !instance.postgres.file(InData::FromBackup).exists() {
             begin_replacing(instance, record, &format!("running create_standby, because {why}"))?;
