@@ -4,7 +4,7 @@ mod restore;
 mod steps;
 mod upgrade;
 
-use std::{process::ExitCode, time::Duration};
+use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 
 use clap::{Command, CommandFactory as _, Parser, Subcommand};
 use tasuki_actors::handle::Accepted;
@@ -84,7 +84,7 @@ enum Verb {
         /// The standby
         #[arg(long, value_name = "SERVER")]
         server: String,
-        /// Delete the old tables and WAL first, to make room for the copy
+        /// Delete the old tables and WAL first, to make room; commits that need this standby wait for the copy
         #[arg(long)]
         discard: bool,
     },
@@ -311,16 +311,16 @@ async fn await_promotable(
     }
 }
 
-/// Prints an instance's status whenever it changes during a longer wait.
+/// Prints each new status of an instance during a longer wait.
 struct Progress<'a> {
     context: &'a Context,
     began: Instant,
-    shown: String,
+    shown: BTreeSet<String>,
 }
 
 impl<'a> Progress<'a> {
     fn begin(context: &'a Context) -> Self {
-        Self { context, began: Instant::now(), shown: String::new() }
+        Self { context, began: Instant::now(), shown: BTreeSet::new() }
     }
 
     /// Fails if the instance has failed.
@@ -328,8 +328,7 @@ impl<'a> Progress<'a> {
         if status.contains(FAILED) {
             return Err(AppError::Failed(format!("the instance on {server} has failed: {status}")));
         }
-        if self.began.elapsed() >= QUIET_TIME && self.shown != *status {
-            self.shown.clone_from(status);
+        if self.began.elapsed() >= QUIET_TIME && self.shown.insert(status.clone()) {
             self.context.out.say(&format!("waiting for {server}: {status}"));
         }
         Ok(())

@@ -3,7 +3,11 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use tasuki_app::{AppError, internal::database::Role};
+use serde::Serialize;
+use tasuki_app::{
+    AppError,
+    internal::database::{Database, Role},
+};
 use tasuki_core::{
     ids::ServerName,
     internal::replica_tasks::{Target, Work},
@@ -12,10 +16,20 @@ use tasuki_core::{
 use tasuki_rpc::client::Client;
 
 use super::{
-    await_promotable, read_state,
-    steps::{Steps, with_advice},
+    await_promotable, read_state, render,
+    steps::{Steps, UNCHANGED, with_remedy},
 };
-use crate::Context;
+use crate::{Context, wait::interrupted};
+
+const UNFINISHED: &str = "TSK-1987";
+
+#[derive(Debug, Serialize)]
+struct Restored {
+    #[serde(flatten)]
+    database: Database,
+    /// The timeline with the commits that were given up.
+    abandoned_timeline: Option<u32>,
+}
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -58,41 +72,54 @@ pub(super) async fn perform(
         let end = if target.is_some() { "the target" } else { "the end of the archive" };
         return Err(AppError::Invalid(format!("every commit after {end} would be lost; add --accept-loss")));
     }
+    let mut abandoned_timeline = None;
     let restore = async {
         if can_check {
             let checked = steps.perform(&server, Work::CheckRestore { target: target.clone() }).await;
-            checked.map_err(|error| with_advice(error, "nothing was changed"))?;
+            checked.map_err(|error| with_remedy(error, UNFINISHED, UNCHANGED))?;
         }
         let because = format!("restore of {resource}");
         steps.stop_group(force, &because).await?;
         // Otherwise one of them, which has every commit, would be promoted if the restored server failed.
         steps.stop_instances().await?;
         let record = read_state(client).await?.database(&resource).map(|database| database.record);
-        let holder = record.iter().flat_map(Record::holders).find(|holder| **holder != server);
-        let back = holder.map(|holder| {
-            let group = &steps.group;
-            format!(", or return to the present data with `tasuki resource start {resource}` and `tasuki group start {group} --on {holder}`")
-        });
-        let advice =
-            format!("the database is stopped: repeat the restore{} (TSK-1987)", back.unwrap_or_default());
-        recover(&steps, &server, Work::Restore { target, timeline })
-            .await
-            .map_err(|error| with_advice(error, &advice))?;
+        let recovered = recover(&steps, &server, Work::Restore { target, timeline }).await;
+        recovered
+            .map_err(|error| with_remedy(error, UNFINISHED, &remedy(&steps, record.as_ref(), &server)))?;
+        abandoned_timeline = record.and_then(|record| record.timeline);
         steps.start_group(Some(&server), &because).await?;
-        if let Some(abandoned) = record.and_then(|record| record.timeline) {
-            steps.say(&format!(
-                "a restore to one of the commits that were given up needs --timeline {abandoned}"
-            ));
-        }
         steps.say(&format!("the restored database runs on {server}; rebuilding the standbys"));
         steps.join_standbys().await
     };
-    steps
-        .run(
-            &format!("`tasuki postgresql status {resource}` shows the state, and TSK-1987 how to continue"),
-            restore,
+    let hint =
+        format!("`tasuki postgresql status {resource}` shows the state, and {UNFINISHED} how to continue");
+    if !steps.finishes(&hint, restore).await? {
+        return Ok(interrupted());
+    }
+    let restored = Restored { database: steps.database().await?, abandoned_timeline };
+    context.out.show(&restored, |restored| {
+        let later = restored.abandoned_timeline.map(|timeline| {
+            format!("\nA restore to one of the commits that were given up needs --timeline {timeline}.")
+        });
+        render(&restored.database, context.out.color) + &later.unwrap_or_default()
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The way back names a server that has every commit, because the restored one may be promotable too.
+fn remedy(
+    Steps { resource, group, .. }: &Steps<'_>,
+    record: Option<&Record>,
+    restored: &ServerName,
+) -> String {
+    let holder = record.into_iter().flat_map(Record::holders).find(|holder| *holder != restored);
+    let back = holder.map(|holder| {
+        format!(
+            ", or return to the present data with `tasuki resource start {resource}` and \
+             `tasuki group start {group} --on {holder}`"
         )
-        .await
+    });
+    format!("the database is stopped; repeat the restore{}", back.unwrap_or_default())
 }
 
 /// Returns when the replica has reached the target, and may be promoted.

@@ -1,11 +1,12 @@
 //! The steps of which a restore and an upgrade consist. Each can be repeated, and returns when it has had its effect.
 
-use std::process::ExitCode;
+use std::time::Duration;
 
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
     AppError,
-    internal::database::{Database, Role},
+    error::Exit,
+    internal::database::{Database, Instance, Role},
     wall_now,
 };
 use tasuki_core::{
@@ -14,13 +15,22 @@ use tasuki_core::{
     registry::{Level, state::Target},
 };
 use tasuki_rpc::client::{Client, Goal};
-use tokio::{sync::Mutex, time::sleep};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 
-use super::{POLL_INTERVAL, Progress, read_database, read_state, show, streams};
-use crate::{Context, wait::interrupted};
+use super::{POLL_INTERVAL, Progress, read_database, read_state, streams};
+use crate::Context;
 
 /// The code of a standby that has no room for a copy.
 const NO_ROOM: &str = "TSK-1974";
+/// The codes of a primary that has no synchronous standby, and of one whose commits wait.
+const LACKS_STANDBY: [&str; 2] = ["TSK-1963", "TSK-1968"];
+/// A standby that streams becomes synchronous in this time, unless it lags or may not.
+const SETTLING_TIME: Duration = Duration::from_secs(15);
+/// The remedy after a check has failed.
+pub(super) const UNCHANGED: &str = "nothing was changed; correct this, and run the command again";
 
 pub(super) struct Steps<'a> {
     pub context: &'a Context,
@@ -44,19 +54,7 @@ impl<'a> Steps<'a> {
         Ok(Self { context, client: client.clone().idempotent(true), resource, group, busy: Mutex::default() })
     }
 
-    /// Runs the steps until Ctrl-C, and then shows the database. `hint` says how to continue after that.
-    pub async fn run(
-        &self,
-        hint: &str,
-        steps: impl Future<Output = Result<(), AppError>>,
-    ) -> Result<ExitCode, AppError> {
-        match self.finishes(hint, steps).await? {
-            true => show(self.context, &self.database().await?),
-            false => Ok(interrupted()),
-        }
-    }
-
-    /// Returns `false` after Ctrl-C.
+    /// Runs the steps. After Ctrl-C, it prints `hint` and returns `false`.
     pub async fn finishes(
         &self,
         hint: &str,
@@ -173,6 +171,15 @@ impl<'a> Steps<'a> {
                 sleep(POLL_INTERVAL).await;
             }
         }
+        let is_settled = |instance: &Instance| match instance.role {
+            Role::Primary => !LACKS_STANDBY.iter().any(|code| instance.status.contains(code)),
+            Role::Synchronous => instance.status.starts_with("synchronous"),
+            Role::Asynchronous | Role::Disconnected => true,
+        };
+        let began = Instant::now();
+        while began.elapsed() < SETTLING_TIME && !self.database().await?.instances.iter().all(is_settled) {
+            sleep(POLL_INTERVAL).await;
+        }
         Ok(())
     }
 
@@ -221,10 +228,12 @@ impl<'a> Steps<'a> {
     }
 }
 
-/// Adds to a failure in which state it has left the database, and how to go on.
-pub(super) fn with_advice(error: AppError, advice: &str) -> AppError {
+/// Gives a failure the page of its command, and a remedy that says in which state it has left the database.
+pub(super) fn with_remedy(error: AppError, code: &str, remedy: &str) -> AppError {
     match error {
-        AppError::Failed(why) => AppError::Failed(format!("{why}; {advice}")),
+        AppError::Failed(message) => {
+            AppError::Coded { code: code.to_owned(), message, remedy: remedy.to_owned(), exit: Exit::Failed }
+        }
         other => other,
     }
 }

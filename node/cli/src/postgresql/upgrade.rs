@@ -15,10 +15,12 @@ use tasuki_core::{
 use tasuki_rpc::client::Client;
 
 use super::{
-    await_promotable, read_state,
-    steps::{Steps, with_advice},
+    await_promotable, read_state, show,
+    steps::{Steps, UNCHANGED, with_remedy},
 };
-use crate::Context;
+use crate::{Context, wait::interrupted};
+
+const UNFINISHED: &str = "TSK-1986";
 
 #[derive(Debug, Args)]
 pub(super) struct UpgradeArgs {
@@ -79,7 +81,10 @@ pub(super) async fn perform(
         "`tasuki postgresql upgrade {}` continues, and --undo returns to the old version",
         steps.resource
     );
-    steps.run(&hint, decide(&steps, &arguments, &hint)).await
+    match steps.finishes(&hint, decide(&steps, &arguments, &hint)).await? {
+        true => show(context, &steps.database().await?),
+        false => Ok(interrupted()),
+    }
 }
 
 async fn decide(steps: &Steps<'_>, arguments: &UpgradeArgs, hint: &str) -> Result<(), AppError> {
@@ -112,7 +117,7 @@ async fn decide(steps: &Steps<'_>, arguments: &UpgradeArgs, hint: &str) -> Resul
         }
         (None, Some(bindir)) => {
             let checked = check(steps, &situation, bindir, arguments.force).await;
-            checked.map_err(|error| with_advice(error, "nothing was changed"))?;
+            checked.map_err(|error| with_remedy(error, UNFINISHED, UNCHANGED))?;
             if arguments.check {
                 steps.say(&format!("{resource} can be upgraded"));
                 return Ok(());
@@ -125,7 +130,7 @@ async fn decide(steps: &Steps<'_>, arguments: &UpgradeArgs, hint: &str) -> Resul
     };
     if step < UpgradeStep::Start {
         let converted = convert(steps, &upgrade, arguments.force).await;
-        converted.map_err(|error| with_advice(error, &format!("{hint} (TSK-1986)")))?;
+        converted.map_err(|error| with_remedy(error, UNFINISHED, hint))?;
     }
     start(steps).await
 }
@@ -193,8 +198,8 @@ async fn start(steps: &Steps<'_>) -> Result<(), AppError> {
     steps.join_standbys().await?;
     steps.set::<Upgrade>(None, None).await?;
     steps.say(
-        "the upgrade has finished; now run `vacuumdb --all --analyze-in-stages`, take a new backup, and change bindir in \
-         your copy of the cluster's file",
+        "the upgrade has finished; now prepare the WAL archive for the new version, take a new backup, run \
+         `vacuumdb --all --analyze-in-stages`, and change bindir in your copy of the cluster's file",
     );
     Ok(())
 }
