@@ -95,7 +95,7 @@ fn standbys_that_are_made_from_a_backup_join_a_restored_primary() {
 
 #[test]
 fn a_restore_is_one_command_and_one_that_fails_loses_nothing() {
-    let Some(stage) = Stage::form() else { return };
+    let Some(mut stage) = Stage::form() else { return };
     let (archive, backups) = (stage.shared_directory("archive"), stage.shared_directory("backups"));
     let backup = backups.join("base").display().to_string();
     let command =
@@ -147,6 +147,11 @@ fn a_restore_is_one_command_and_one_that_fails_loses_nothing() {
     // The deletion is still there, on the abandoned timeline.
     stage.tasuki(&restore(server, &format!("--timeline {abandoned} --accept-loss")));
     assert_eq!(stage.sql(server, "SELECT count(*) FROM public.t"), "0");
+
+    // Without --accept-loss, it only shows which refusal comes first.
+    stage.power_off(damaged);
+    let refusal = || String::from_utf8(stage.run(&restore(damaged, "--to-name any")).stderr).unwrap();
+    until("a refusal before anything is stopped", || refusal().contains("is down"));
 }
 
 /// Its control file is then past the fork, and it has the history file of the primary's timeline.

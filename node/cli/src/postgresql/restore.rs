@@ -68,6 +68,9 @@ pub(super) async fn perform(
     let (steps, server) = (Steps::begin(context, client, &resource).await?, ServerName::new(server));
     // The check spares a database that serves. An instance with damaged data would not get as far as answering.
     let can_check = steps.database().await?.on(&server)?.role != Role::Disconnected;
+    if !read_state(client).await?.presence(&server).is_some_and(|presence| presence.up) {
+        return Err(AppError::Invalid(format!("{server} is down; start it, or restore on another server")));
+    }
     if !accept_loss {
         let end = if target.is_some() { "the target" } else { "the end of the archive" };
         return Err(AppError::Invalid(format!("every commit after {end} would be lost; add --accept-loss")));
