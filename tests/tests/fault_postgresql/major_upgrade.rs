@@ -92,6 +92,7 @@ fn a_check_stops_nothing_and_the_upgrade_keeps_tablespaces_settings_and_rows() {
             space.display()
         ),
     );
+    stage.sh(primary, "mkdir upgrade && echo mine >upgrade/notes");
     let started = stage.sql(primary, "SELECT pg_postmaster_start_time()");
     stage.fails(&line, "reg* data types");
     assert!(stage.sh(primary, "cat log/upgrade.log").contains("public.obstacle.it"));
@@ -104,6 +105,7 @@ fn a_check_stops_nothing_and_the_upgrade_keeps_tablespaces_settings_and_rows() {
     stage.tasuki(&line);
     upgrade.check_version(true);
     assert_eq!(stage.sql(primary, "SHOW work_mem"), "7MB");
+    assert_eq!(stage.sh(primary, "cat upgrade/notes"), "mine");
     stage.fails(&line, "for a minor upgrade");
     stage.switch_over(Stage::others(primary)[0]);
     stage.check_rows();

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `data/` | the database, with the files of [`InData`] |
 //! | `data.tasuki-new/` | an unfinished `initdb` or base backup |
-//! | `data.tasuki-upgrade/`, `upgrade/` | the result of `pg_upgrade` until it is installed, and its working directory |
+//! | `data.tasuki-upgrade/`, `work.tasuki-upgrade/` | the result of `pg_upgrade` until it is installed, and its working directory |
 //! | `kept/TIME-WHAT/` | whatever a rewind or a base backup replaced; never deleted by the agent |
 //! | `unarchived/` | WAL that a former primary has yet to archive, and placeholders of skipped timelines |
 //! | `log/`, `pgpass`, `kept-wal`, and the files of [`Marker`] | |

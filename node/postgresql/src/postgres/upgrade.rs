@@ -126,9 +126,10 @@ fn new_data(parameters: &Parameters) -> PathBuf {
     files::with_suffix(&parameters.data, ".tasuki-upgrade")
 }
 
-/// The working directory of `pg_upgrade`, for its sockets and scripts.
+/// The working directory of `pg_upgrade`, for its sockets and scripts. It is deleted, so its name is not one that an
+/// operator would choose.
 fn work_directory(parameters: &Parameters) -> PathBuf {
-    parameters.directory.join("upgrade")
+    parameters.directory.join("work.tasuki-upgrade")
 }
 
 /// Also removes what it has in tablespaces, and ends a server that `pg_upgrade` has left running in it.
