@@ -47,6 +47,8 @@ const LASTING_DAMAGE: Actions =
     &[("postgresql-by-hand", &[]), ("postgresql-restart", &["hung-archive"]), ("postgresql-slot", &[])];
 /// A round can recover before every check has seen its fault. Tasuki may report that fault for this long after its end.
 const AFTERMATH: Millis = 20_000;
+/// An outage counts from the last message of the lost server, which may have come this long before the fault.
+const LAST_MESSAGE: Millis = 1_000;
 
 fn check(history: &History) -> Vec<Finding> {
     // The older version pages.
@@ -91,7 +93,7 @@ fn check(history: &History) -> Vec<Finding> {
 
 /// The times in which only planned work can have had an effect, each with its round.
 fn quiet_stretches(history: &History) -> Vec<(Range<Millis>, Round<'_>)> {
-    let (mut stretches, mut calm_from) = (Vec::new(), 0);
+    let (mut stretches, mut calm_from) = (Vec::<(Range<Millis>, _)>::new(), 0);
     for round in history.rounds().skip(1) {
         let (steps, span) = (history.steps_of(round), round.span());
         if steps.iter().any(|step| is_among(step, LASTING_DAMAGE)) {
@@ -100,6 +102,9 @@ fn quiet_stretches(history: &History) -> Vec<(Range<Millis>, Round<'_>)> {
         if is_planned(steps, round) {
             stretches.push((span.start.max(calm_from)..span.end, round));
         } else {
+            if let Some((previous, _)) = stretches.last_mut() {
+                previous.end = previous.end.min(span.start.saturating_sub(LAST_MESSAGE));
+            }
             let healed = round.entries.iter().find(|entry| matches!(entry.event, Event::Healed));
             calm_from = healed.map_or(span.end, |entry| entry.at) + AFTERMATH;
         }
@@ -201,6 +206,17 @@ mod tests {
             assert_eq!(verdict(MOVE, &[FAULT], &message("info", incident, 2_000)), QUIET);
             assert_eq!(verdict(FAULT, &[MOVE], &message("error", incident, 2_000)), QUIET);
         }
+    }
+
+    #[test]
+    fn an_outage_may_be_dated_just_before_the_round_of_its_fault() {
+        let page = |since| {
+            let (incident, severity) = (Some(1), "error".to_owned());
+            [Event::Message(Message { incident, severity, since, ..Message::default() })]
+        };
+        assert_eq!(verdict(MOVE, &[FAULT], &page(9_900)), QUIET);
+        assert_eq!(verdict(MOVE, &[FAULT], &page(8_900)), ["paged"]);
+        assert_eq!(verdict(MOVE, &[MOVE], &page(9_900)), ["paged"]);
     }
 
     #[test]
