@@ -141,6 +141,21 @@ install_tools() {
   cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
 }
 
+# For the tests of a major upgrade and of a logical subscriber. It stays out of PATH, where it could displace Debian's.
+install_newer_postgresql() {
+  local prefix="$PWD/target/ci-tools-postgresql"
+  [ -z "${TASUKI_PG_NEWER_BINDIR:-}" ] || return 0
+  [ -x "$prefix/bin/postgres" ] ||
+    { have micromamba && micromamba create -y -q -p "$prefix" --override-channels -c conda-forge postgresql >/dev/null 2>&1; }
+  if [ ! -x "$prefix/bin/postgres" ]; then
+    echo "no newer PostgreSQL is installed (conda-forge has it)"
+  elif [ "$(id -u)" = 0 ] && ! runuser -u postgres -- test -x "$prefix/bin/postgres"; then
+    echo "the user postgres cannot reach $prefix; set TASUKI_PG_NEWER_BINDIR to a PostgreSQL elsewhere"
+  else
+    export TASUKI_PG_NEWER_BINDIR="$prefix/bin"
+  fi
+}
+
 # The versions are fixed so that a new release of a linter cannot fail an unchanged tree.
 install_python_linters() {
   local prefix="$PWD/target/ci-tools-python"

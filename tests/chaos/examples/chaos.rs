@@ -58,7 +58,7 @@ struct Search {
     /// Begin no round after this time
     #[arg(long, default_value_t = 10)]
     minutes: u32,
-    /// The workloads to take in turn [default: all]
+    /// The workloads to take in turn [default: all whose programs are installed]
     #[arg(long, value_delimiter = ',', value_parser = workloads::find)]
     workload: Vec<&'static Workload>,
     /// The rounds of one run
@@ -113,8 +113,7 @@ fn search(search: &Search) -> Fallible<bool> {
     let first = search.seed.unwrap_or(SystemTime::UNIX_EPOCH.elapsed()?.as_secs());
     let began = Instant::now();
     let deadline = began + Duration::from_secs(60 * u64::from(search.minutes));
-    let workloads: Vec<&Workload> =
-        if search.workload.is_empty() { workloads::ALL.iter().collect() } else { search.workload.clone() };
+    let workloads = if search.workload.is_empty() { possible_workloads()? } else { search.workload.clone() };
     let actions = search.actions.iter().map(|name| (*name).to_owned()).collect();
     let choices = Choices {
         rounds: search.rounds.into(),
@@ -139,6 +138,18 @@ fn search(search: &Search) -> Fallible<bool> {
     println!("\n{failed} of {runs} runs failed in {:.1} minutes", began.elapsed().as_secs_f64() / 60.0);
     known.iter().for_each(|(name, count)| println!("{count:4} findings are known as {name}"));
     Ok(failed == 0)
+}
+
+/// The workloads for which this host has the programs. It says why it skips each of the others.
+fn possible_workloads() -> Fallible<Vec<&'static Workload>> {
+    let mut possible = Vec::new();
+    for workload in &workloads::ALL {
+        match workload.check_host() {
+            Ok(()) => possible.push(workload),
+            Err(why) => eprintln!("{}: {}", workload.name, run::Error::Impossible(why)),
+        }
+    }
+    if possible.is_empty() { Err("this host can run no workload".into()) } else { Ok(possible) }
 }
 
 fn replay(file: &Path, output: &Output) -> Fallible<bool> {

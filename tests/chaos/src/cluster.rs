@@ -27,6 +27,7 @@ use crate::{
     layout::{DiskUse, Layout},
     machine::{Machine, Outcome},
     plan::Plan,
+    subscriber,
     workloads::{MIXED_VERSIONS, Workload, append},
 };
 
@@ -70,7 +71,11 @@ impl Cluster {
             provided.extend(files(&machine, older.as_deref()).map_err(|error| error.to_string())?);
             machines.push(machine);
         }
-        let site = Site::boot_with(workload.hosts, workload.copied, provided)?;
+        // The newer PostgreSQL has its libraries beside its programs, and conda-forge's works only under its own path.
+        let bindir = layout.publisher.as_ref().map(|_| subscriber::bindir()).transpose()?;
+        let installation = bindir.as_ref().and_then(|path| Path::new(path).parent()?.to_str());
+        let copied: Vec<&str> = workload.copied.iter().copied().chain(installation).collect();
+        let site = Site::boot_with(workload.hosts, &copied, provided)?;
         for machine in &machines {
             machine.set_init(Some(site.on(machine.name()).first()));
         }
@@ -134,6 +139,11 @@ impl Cluster {
         let (machine, source, text) = (machine.name().to_owned(), script.to_owned(), outcome.text.clone());
         self.history.record(Event::Output { machine, source, succeeded: outcome.succeeded(), text });
         outcome
+    }
+
+    /// Runs a script on the client, in a directory that lasts for the run. No power is switched meanwhile.
+    pub(crate) fn on_client(&self, script: &str) -> Result<String, String> {
+        self.site().on_client(script)
     }
 
     /// Moves the calling thread, and the programs that it starts, to the client's network.

@@ -105,6 +105,12 @@ pub enum Event {
         began: Millis,
         numbers: Vec<u64>,
     },
+    /// The numbers that a service's logical subscriber holds, after a wait for those acknowledged before `began`.
+    SubscriberRows {
+        group: String,
+        began: Millis,
+        numbers: Vec<u64>,
+    },
     Unreadable {
         group: String,
         error: String,

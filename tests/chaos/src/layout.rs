@@ -22,6 +22,9 @@ pub struct Layout {
     /// The servers fence each other with a power switch.
     #[serde(default)]
     pub has_outlet: bool,
+    /// The group whose database has a logical subscriber on the client.
+    #[serde(default)]
+    pub publisher: Option<String>,
     /// Passwords and tokens that the workload has given to Tasuki.
     pub secrets: Vec<String>,
 }

@@ -20,6 +20,7 @@ mod receiver;
 pub mod run;
 mod samplers;
 pub mod shrink;
+mod subscriber;
 mod timeline;
 pub mod verdict;
 pub mod workloads;

@@ -21,7 +21,7 @@ use crate::{
     plan::{Plan, Step},
     receiver,
     samplers::{alertmanager, presence, reports, stops, usage},
-    workloads,
+    subscriber, workloads,
 };
 
 /// The time that a healed cluster has to recover. After the longest step, a back-off can have reached 40 s.
@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub struct Run {
     pub history: History,
-    /// Each machine's name and its system journal.
+    /// Each machine's name and its system journal, and the log of a subscriber.
     pub journals: Vec<(String, String)>,
 }
 
@@ -96,9 +96,7 @@ pub fn run_canary(plan: &Plan, sabotage: impl FnOnce(&Cluster) + Send) -> Result
 /// Installs the workload, and calls `rounds` in the client's network once the cluster is healthy.
 fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Error> {
     let workload = workloads::find(&plan.workload).map_err(Error::Failed)?;
-    if let Some(program) = workload.missing_program() {
-        return Err(Error::Impossible(format!("{program} is not installed")));
-    }
+    workload.check_host().map_err(Error::Impossible)?;
     let cluster = &Cluster::boot(workload, plan).map_err(Error::Impossible)?;
     let stop = &Stop::default();
     thread::scope(|scope| {
@@ -131,7 +129,8 @@ fn run_with(plan: &Plan, rounds: impl FnOnce(&Cluster) + Send) -> Result<Run, Er
         .machines
         .iter()
         .map(|machine| (machine.name().to_owned(), machine.sh(journal, RECOVERY_LIMIT).text));
-    let journals = journals.collect();
+    let log = cluster.layout.publisher.as_ref().map(|_| ("subscriber".to_owned(), subscriber::log(cluster)));
+    let journals = journals.chain(log).collect();
     Ok(Run { history: cluster.history.read().clone(), journals })
 }
 
@@ -221,8 +220,16 @@ fn finish_round(cluster: &Cluster) -> bool {
     let mut began = Instant::now();
     let mut unhelped: Vec<_> = cluster.layout.services.iter().collect();
     let mut resets = BTreeSet::new();
+    let mut publisher = cluster.layout.publisher.as_ref().and_then(|group| cluster.layout.service(group));
     let recovered = loop {
         let problems = recovers::problems(&cluster.history.read(), cluster.history.now());
+        // With a lost slot, the cluster is not healthy until an operator has dealt with the subscriber.
+        let is_lost_slot = |it: &Finding| it.kind == "not-healthy" && it.text.contains(subscriber::SLOT_LOST);
+        if let Some(service) = publisher.take_if(|_| problems.iter().all(is_lost_slot)) {
+            subscriber::record(cluster, service).unwrap_or_else(|error| panic!("the subscriber: {error}"));
+            began = Instant::now();
+            continue;
+        }
         if problems.is_empty() || began.elapsed() > RECOVERY_LIMIT {
             break problems.is_empty();
         }

@@ -20,6 +20,8 @@ pub struct Verdict {
     pub known: Vec<(Finding, &'static KnownFailure)>,
     /// An exception of the manual covers these.
     pub allowed: Vec<Finding>,
+    /// What became of the logical subscriber.
+    subscriber: Option<String>,
     rounds: usize,
     requests: usize,
 }
@@ -30,6 +32,7 @@ impl Verdict {
         let requests =
             history.entries.iter().filter(|entry| matches!(entry.event, Event::Request { .. })).count();
         let mut verdict = Self { rounds: history.rounds().skip(1).count(), requests, ..Self::default() };
+        verdict.subscriber = checkers::subscribed::outcome(history);
         for finding in checkers::check(history) {
             match (finding.allowed_by, known::explain(&finding, &history.plan)) {
                 (Some(_), _) => verdict.allowed.push(finding),
@@ -63,9 +66,10 @@ impl Verdict {
 
 impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { new, known, allowed, rounds, requests } = self;
+        let Self { new, known, allowed, subscriber, rounds, requests } = self;
         let outcome = if new.is_empty() { "passed" } else { "FAILED" };
         write!(f, "{outcome} (rounds: {rounds}, requests: {requests}, exceptions: {})", allowed.len())?;
+        subscriber.iter().try_for_each(|outcome| write!(f, "\n  {outcome}"))?;
         for finding in new {
             write!(f, "\n  {}: {finding}", checkers::safety_label(finding.kind).unwrap_or("new"))?;
         }

@@ -82,9 +82,9 @@ fn restart_by_hand(step: &Context<'_>) {
     step.on_group(Impact::Unmanaged);
     step.on_group(Impact::Restarts);
     if step.admin(&format!("tasuki group maintenance {group} --for 1m")) {
-        let restart = format!(
-            "/usr/lib/postgresql/15/bin/pg_ctl -w -t 20 -D {resource}/data -l {resource}/log/start.log restart"
-        );
+        let bindir = step.service.process().unwrap_or_default().trim_end_matches("/postgres -D ");
+        let restart =
+            format!("{bindir}/pg_ctl -w -t 20 -D {resource}/data -l {resource}/log/start.log restart");
         step.here(&format!("su - postgres -c '{restart}'"));
         step.admin(&format!("tasuki group maintenance {group} --end"));
     }

@@ -15,6 +15,7 @@ pub(crate) mod paging;
 mod quiet;
 pub(crate) mod ready;
 pub mod recovers;
+pub(crate) mod subscribed;
 mod truthful;
 mod undisturbed;
 
@@ -28,9 +29,10 @@ const TWO_OWNERS: &str = "two-owners";
 const LOST_WRITES: &str = "lost-writes";
 const BYSTANDER_HARMED: &str = "bystander-harmed";
 
-static ALL: [Checker; 14] = [
+static ALL: [Checker; 15] = [
     exclusive::CHECKER,
     durable::CHECKER,
+    subscribed::CHECKER,
     harmless::CHECKER,
     complete::CHECKER,
     undisturbed::CHECKER,

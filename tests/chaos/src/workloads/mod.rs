@@ -18,12 +18,14 @@ use crate::{
     layout::Layout,
     receiver::{PORT, WEBHOOK_ADDRESS},
     samplers::alertmanager,
+    subscriber,
 };
 
-pub static ALL: [Workload; 10] = [
+pub static ALL: [Workload; 11] = [
     proxy::WORKLOAD,
     postgres_mirror::WORKLOAD,
     postgres_replication::WORKLOAD,
+    postgres_replication::WITH_SUBSCRIBER,
     mariadb::WORKLOAD,
     mariadb::WITH_SPARE,
     mariadb::ON_SHARED_DISK,
@@ -85,7 +87,9 @@ impl Features<'_> {
 
 impl Workload {
     pub fn all_features(&self) -> impl Iterator<Item = &'static str> {
-        self.features.iter().copied().chain([MIXED_VERSIONS, INLINE_URL, ALERTMANAGER])
+        // The previous release does not report a lost slot.
+        let mixed = self.layout(&[]).publisher.is_none().then_some(MIXED_VERSIONS);
+        self.features.iter().copied().chain(mixed).chain([INLINE_URL, ALERTMANAGER])
     }
 
     #[must_use]
@@ -98,14 +102,13 @@ impl Workload {
         layout
     }
 
-    /// The first program that this host lacks.
-    #[must_use]
-    pub fn missing_program(&self) -> Option<&'static str> {
-        self.programs
-            .iter()
-            .chain(&["/usr/sbin/nft", alertmanager::PROGRAM])
-            .copied()
-            .find(|path| !Path::new(path).exists())
+    /// The error names the first program that this host lacks.
+    pub fn check_host(&self) -> Result<(), String> {
+        let mut programs = self.programs.iter().chain(&["/usr/sbin/nft", alertmanager::PROGRAM]);
+        if let Some(program) = programs.find(|path| !Path::new(path).exists()) {
+            return Err(format!("{program} is not installed"));
+        }
+        self.layout(&[]).publisher.map_or(Ok(()), |_| subscriber::bindir().map(drop))
     }
 
     pub(crate) fn install(&self, cluster: &Cluster, features: &[String]) -> Result<(), String> {

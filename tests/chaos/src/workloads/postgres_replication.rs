@@ -3,16 +3,17 @@
 use tasuki_tests::tutorial::{Page, THREE_SERVERS};
 
 use super::{
-    ADDRESS, Features, POSTGRES_STOPS, SECOND_POSTGRES, TRIO, Workload, create_postgres_ledger,
+    ADDRESS, CONFIG, Features, POSTGRES_STOPS, SECOND_POSTGRES, TRIO, Workload, create_postgres_ledger,
     mount_own_disk, start_cluster,
 };
 use crate::{
     cluster::Cluster,
     layout::{DiskUse, Layout, Part, Protocol, RunLog, Service},
+    subscriber::{self, SLOT},
 };
 
 const MOUNT: &str = "/var/lib/postgresql";
-const POSTMASTER: &str = "/usr/lib/postgresql/15/bin/postgres -D ";
+const BINDIR: &str = "/usr/lib/postgresql/15/bin";
 
 pub const WORKLOAD: Workload = Workload {
     name: "postgres-replication",
@@ -21,8 +22,19 @@ pub const WORKLOAD: Workload = Workload {
     copied: &["/etc/postgresql-common"],
     features: &[],
     second_instance: SECOND_POSTGRES,
-    describe,
-    install,
+    describe: |layout, _| describe(layout, BINDIR),
+    install: |cluster, features| install(cluster, features, ""),
+};
+
+/// The same with a newer PostgreSQL, a slot in `logical_slots`, and a subscriber that reads from that slot.
+pub const WITH_SUBSCRIBER: Workload = Workload {
+    name: "postgres-subscriber",
+    describe: |layout, _| {
+        describe(layout, &subscriber::bindir().unwrap_or_default());
+        layout.publisher = Some("db".to_owned());
+    },
+    install: install_with_subscriber,
+    ..WORKLOAD
 };
 
 /// The page, without its wait for the database.
@@ -30,10 +42,10 @@ pub fn page() -> Page {
     Page::read("tutorials/postgres-replication.md").replace("Once all three have reported", "## Wait\n")
 }
 
-fn describe(layout: &mut Layout, _: &Features<'_>) {
+fn describe(layout: &mut Layout, bindir: &str) {
+    let postmaster = format!("{bindir}/postgres -D ");
     let standby_file = format!("{MOUNT}/pg/data/standby.signal");
-    let reload =
-        format!("cd /; runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl -D {MOUNT}/pg/data reload");
+    let reload = format!("cd /; runuser -u postgres -- {bindir}/pg_ctl -D {MOUNT}/pg/data reload");
     let logs = format!("ls -tr {MOUNT}/pg/log/postgresql-*.log | xargs cat");
     layout.disk = Some(DiskUse::Instance { mount: MOUNT.to_owned() });
     layout.secrets.push("a long random password".to_owned());
@@ -47,18 +59,28 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         reload_by_hand: Some(reload),
         log: RunLog::new(&logs, "ready to accept read-only connections", POSTGRES_STOPS),
         ..Service::new("db", &TRIO, ADDRESS, Protocol::Postgres)
-            .with(Part::Instance(POSTMASTER.to_owned()))
-            .with(Part::Primary { process: POSTMASTER.to_owned(), standby_file })
+            .with(Part::Instance(postmaster.clone()))
+            .with(Part::Primary { process: postmaster, standby_file })
             .with(Part::HealthPort(8008))
     });
 }
 
-fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
+/// `edit` is a script that changes the page's configuration.
+fn install(cluster: &Cluster, features: &Features<'_>, edit: &str) -> Result<(), String> {
     cluster.prepare_servers(&mount_own_disk(MOUNT, "postgres"))?;
     let page = page();
     cluster.type_section(&page, "## 1. ")?;
     cluster.type_section(&page, "## 2. ")?;
+    cluster.prepare_servers(edit)?;
     start_cluster(cluster, features, &page)?;
     cluster.type_section(&page, "## Wait")?;
     create_postgres_ledger(cluster)
+}
+
+fn install_with_subscriber(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
+    let keys = format!(r#"bindir = "{}"\nlogical_slots = "{SLOT}:shop:pgoutput""#, subscriber::bindir()?);
+    install(cluster, features, &format!("sed -i 's|^bindir = .*|{keys}|' {CONFIG}"))?;
+    let publish = format!("ALTER USER shop REPLICATION; CREATE PUBLICATION {SLOT} FOR TABLE ledger");
+    cluster.prepare(cluster.machine("kiki"), &format!("su - postgres -c \"psql -c '{publish}' shop\""))?;
+    subscriber::start(cluster, &cluster.layout.services[0])
 }
