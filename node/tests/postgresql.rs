@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tasuki_app::{AppError, Caller, Node as _, Role};
 use tasuki_core::{
     config::{Cardinality, ResourceConfig, ResourceDefinition, ResourceKind, TypedConfig, Value},
+    internal::replica_tasks::{Attribute as _, Task, Work},
     registry::{Author, Command, Refusal},
 };
 
@@ -70,6 +71,19 @@ async fn r12_a_promotion_is_refused_for_a_new_primary_but_not_for_an_unrelated_c
     overtake(&node, Command::Note { name: "n".into(), server: None, value: None, until_reboot: false });
     promote().await.unwrap();
     assert_eq!(request_to_lala(&node).as_deref(), Some("promote"));
+}
+
+#[tokio::test]
+async fn only_an_administrator_gives_the_tasks_of_an_upgrade() {
+    let app = app(node(), willing());
+    let give = async |role, work| {
+        let (by, task) = (Caller { name: "mei".into(), role }, Task { id: 1, term: None, work });
+        app.agent_note(&by, Task::name("pg"), Some("lala".into()), Some(task.encode()), true).await
+    };
+    let upgrade = Work::CheckUpgrade { bindir: "/new".into() };
+    assert!(give(Role::Operator, upgrade.clone()).await.is_err());
+    give(Role::Admin, upgrade).await.unwrap();
+    give(Role::Operator, Work::Discard).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

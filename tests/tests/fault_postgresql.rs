@@ -14,6 +14,7 @@ mod rehearsal;
 mod snapshot;
 mod space;
 mod stage;
+mod standby_cluster;
 mod upgrade;
 
 use std::{fs, thread};

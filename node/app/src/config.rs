@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use tasuki_config::MOST_SHOWN;
 use tasuki_core::{
     config::ClusterConfig,
-    ids::{Revision, ServerName},
+    ids::{ResourceName, Revision, ServerName},
+    internal::standby_cluster::ignoring_upstream,
     registry::{Author, Command, Key, Level, Proposal, Reply, State, apply, level},
 };
 use tasuki_storage::json::Json;
@@ -21,7 +22,7 @@ use tasuki_storage::json::Json;
 use super::{
     App, AppError, Caller, Role,
     consequences::{Consequence, consequences},
-    error::Problem,
+    error::{Exit, Problem},
     idempotent,
     joins::addresses_of,
     mount_points,
@@ -393,9 +394,21 @@ fn would_accept(state: &State, by: &Caller, command: Command) -> Result<State, A
     };
     let mut copy = state.clone();
     match apply(&mut copy, &proposal) {
-        Reply::Applied { .. } => Ok(copy),
+        Reply::Applied { .. } => refuse_late_upstream(state, &copy).map(|()| copy),
         Reply::Refused(refusal) => Err(AppError::Refused(refusal)),
     }
+}
+
+/// An operator who adds `upstream` expects a standby. This database would ignore the key, and accept writes.
+fn refuse_late_upstream(before: &State, after: &State) -> Result<(), AppError> {
+    let is_new = |name: &&ResourceName| !ignoring_upstream(before).any(|earlier| earlier == *name);
+    let Some(name) = ignoring_upstream(after).find(is_new) else { return Ok(()) };
+    Err(AppError::Coded {
+        code: "TSK-1988".to_owned(),
+        message: format!("{name} has had a primary of its own, so it cannot become a standby cluster"),
+        remedy: "remove `upstream`, or give the resource another name and an empty directory".to_owned(),
+        exit: Exit::Refused,
+    })
 }
 
 fn refused_problem(refused: &AppError, file: &str) -> Problem {

@@ -4,6 +4,7 @@ use tasuki_actors::handle::Accepted;
 use tasuki_core::{
     config::rules::{MAX_BYTES, NAME_SYNTAX, is_name},
     ids::{Revision, ServerName},
+    internal::replica_tasks::needs_admin,
     registry::{Command, Key},
 };
 
@@ -56,6 +57,9 @@ impl App {
             return Err(AppError::Invalid(format!("invalid value for {name}: use {most}")));
         }
         let state = self.node.read().await?;
+        if needs_admin(&state, &name, value.as_deref()) {
+            by.must_be(Role::Admin)?;
+        }
         let noted = state.notes.get(&name).map(|item| &item.value);
         let of_server = server.as_ref().and_then(|server| noted?.servers.get(server));
         let known = match &server {

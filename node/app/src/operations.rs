@@ -85,6 +85,7 @@ const OFFLINE_COMMANDS: &[(&str, &str)] = &[
     ("postgresql restart", "restarts instances and moves a group, as `resource restart` and `group move` do"),
     ("postgresql restore", "stops and starts the database, and gives a replica its tasks with `Agent/Note`"),
     ("postgresql upgrade", "does the same, and changes `bindir` as `resource modify` does"),
+    ("postgresql promote-cluster", "restarts a group, and gives a replica its task with `Agent/Note`"),
     ("postgresql forget-slot", "deletes the slot's attribute with `Agent/Note`"),
     ("single init", "creates the server, before its node runs"),
     ("single open", "changes the configuration and pushes it, as `config push` does"),

@@ -1,5 +1,7 @@
-//! `tasuki postgresql status | restart | promote | rebuild | restore | upgrade | forget-slot`
+//! `tasuki postgresql status | restart | promote | promote-cluster | rebuild | restore | upgrade | forget-slot`
 
+mod promote_cluster;
+mod restart;
 mod restore;
 mod steps;
 mod upgrade;
@@ -9,28 +11,30 @@ use std::{collections::BTreeSet, process::ExitCode, time::Duration};
 use clap::{Command, CommandFactory as _, Parser, Subcommand};
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{
-    AppError, impact,
+    AppError,
     internal::database::{Database, Instance, Role, check},
     plan::read_snapshot,
 };
 use tasuki_core::{
-    ids::{GroupName, ResourceName, ServerName},
+    ids::{ResourceName, ServerName},
     internal::{
         logical_slots::{self, Slot},
         replica_requests::ReplicaRequest,
         replica_tasks::Work,
+        standby_cluster::StandbyCluster,
     },
     postgresql::record::Request,
     registry::State,
+    time::WallTime,
 };
-use tasuki_rpc::client::{Client, Goal};
+use tasuki_rpc::client::Client;
 use tokio::time::{Instant, sleep};
 
 use crate::{
     Context,
     mirror::bytes,
     output::{Cell, table},
-    wait::{interrupted, wait_for_groups, wait_interruptibly},
+    wait::{interrupted, wait_interruptibly},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -58,7 +62,8 @@ enum Verb {
     },
     /// Restart the standbys one at a time, switch over, and restart the former primary
     ///
-    /// If a switchover would lose a logical replication slot, the primary is restarted in place instead.
+    /// If a switchover would lose a logical replication slot, the primary is restarted in place instead. In a standby
+    /// cluster, the leader takes the primary's part.
     Restart {
         /// The resource
         resource: String,
@@ -77,6 +82,11 @@ enum Verb {
         #[arg(long)]
         accept_loss: bool,
     },
+    /// Make a standby cluster stop following its upstream, and accept writes
+    ///
+    /// Stop the outside primary first. Without a flag, the command proceeds only if that primary's shutdown has arrived
+    /// here, and no outside server may accept writes.
+    PromoteCluster(promote_cluster::PromoteClusterArgs),
     /// Replace a standby's data with a copy of the primary's; the old data goes to kept/
     Rebuild {
         /// The resource
@@ -131,7 +141,11 @@ fn render(database: &Database, color: bool) -> String {
         ]
     };
     let rows: Vec<_> = database.instances.iter().map(row).collect();
+    let last_commit = database.instances.iter().filter_map(|instance| instance.last_commit_ms).max();
+    let last_commit = last_commit
+        .map(|time| format!("\nThe last replayed commit of the upstream is from {}.", WallTime(time)));
     table(&["SERVER", "ROLE", "TIMELINE", "POSITION", "LAG", "STATUS"], &rows, color)
+        + &last_commit.unwrap_or_default()
 }
 
 async fn read_state(client: &Client) -> Result<State, AppError> {
@@ -142,7 +156,7 @@ pub(crate) async fn perform(context: &Context, arguments: PostgresqlArgs) -> Res
     let client = context.connect().await?;
     match arguments.verb {
         Verb::Status { resource } => show(context, &read_database(&client, &resource).await?),
-        Verb::Restart { resource, force } => restart(context, &client, &resource, force).await,
+        Verb::Restart { resource, force } => restart::perform(context, &client, &resource, force).await,
         Verb::Promote { resource, server, accept_loss } => {
             promote(context, &client, &resource, &ServerName::new(server), accept_loss).await
         }
@@ -152,6 +166,7 @@ pub(crate) async fn perform(context: &Context, arguments: PostgresqlArgs) -> Res
         Verb::Rebuild { resource, server, discard: true } => {
             discard(context, &client, &resource, &ServerName::new(server)).await
         }
+        Verb::PromoteCluster(arguments) => promote_cluster::perform(context, &client, arguments).await,
         Verb::Restore(arguments) => restore::perform(context, &client, arguments).await,
         Verb::Upgrade(arguments) => upgrade::perform(context, &client, arguments).await,
         Verb::ForgetSlot { resource, slot, accept_loss } => {
@@ -226,9 +241,13 @@ async fn rebuild(
         Some(accepted) => accepted,
         None => ask_older_node(client, &database.resource, server, Request::Rebuild, false).await?,
     };
-    let primary = database.with_role(Role::Primary).next().map_or("the primary", ServerName::as_str);
+    let primary = database
+        .with_role(Role::Primary)
+        .next()
+        .map(|primary| format!(" from {primary}"))
+        .unwrap_or_default();
     let when = if database.on(server)?.is_running { "" } else { " when its instance starts" };
-    show_next(context, &accepted, resource, &format!("{server} will copy the database from {primary}{when}"))
+    show_next(context, &accepted, resource, &format!("{server} will copy the database{primary}{when}"))
 }
 
 async fn discard(
@@ -242,6 +261,11 @@ async fn discard(
     let request =
         ReplicaRequest { resource: &resource.into(), server, request: Request::Rebuild, accepts_loss: false };
     check(request, &state, &groups)?;
+    if StandbyCluster::of(&state, resource).is_some() {
+        return Err(AppError::Invalid(format!(
+            "{resource} is a standby cluster, whose copy may be the last; stop its instance on {server}, and delete its data by hand"
+        )));
+    }
     let accepted = steps.assign(server, Work::Discard).await?;
     if !steps.is_running(server).await? {
         let next = format!("{server} will delete its data when its instance starts, unless it reboots first");
@@ -339,113 +363,9 @@ fn show(context: &Context, database: &Database) -> Result<ExitCode, AppError> {
     context.out.show(database, |database| render(database, context.out.color)).map(|()| ExitCode::SUCCESS)
 }
 
-/// An instance that is not ready would stop, and then not start again.
-async fn refuse_unready(client: &Client, resource: &str) -> Result<(), AppError> {
-    let (subject, mut findings) = (format!("resource/{resource}"), client.cluster_report().await?.rehearsals);
-    findings.retain(|finding| finding.failed && finding.subject == subject);
-    findings.first().map_or(Ok(()), |finding| Err(impact::refusal(&format!("{} (TSK-1990)", finding.text))))
-}
-
-async fn restart(
-    context: &Context,
-    client: &Client,
-    resource: &str,
-    force: bool,
-) -> Result<ExitCode, AppError> {
-    if !force {
-        refuse_unready(client, resource).await?;
-    }
-    let before = read_database(client, resource).await?;
-    let synchronous = before.with_role(Role::Synchronous).count();
-    let (Some(group), Some(primary), 1..) =
-        (&before.group, before.with_role(Role::Primary).next(), synchronous)
-    else {
-        let other = format!("`tasuki resource restart {resource}` restarts it with an outage");
-        return Err(AppError::Invalid(format!(
-            "{resource} needs a primary and a synchronous standby for this; {other}"
-        )));
-    };
-    if let Some(server) = before.with_role(Role::Disconnected).next() {
-        let status = &before.on(server)?.status;
-        return Err(AppError::Invalid(format!(
-            "{server} does not replicate ({status}); bring it back first"
-        )));
-    }
-    let standbys = before.with_role(Role::Asynchronous).chain(before.with_role(Role::Synchronous));
-    for server in standbys.chain([primary]) {
-        let mut goals = Vec::new();
-        if server == primary {
-            if let Some((slot, role)) = slot_at_risk(&read_state(client).await?, group, &before) {
-                context.out.say(&format!(
-                    "restarting the primary on {primary} in place, because a switchover would lose the logical slot {slot}"
-                ));
-                client.unchecked().resource_restart(role, Some(primary.clone()), force).await?;
-                goals.push((group.clone(), Goal::Online { on: Some(primary.clone()), not_on: None }));
-                if wait_for_groups(context, &goals, None, "`tasuki status` shows it").await?.is_none() {
-                    return Ok(interrupted());
-                }
-                for standby in before.with_role(Role::Synchronous) {
-                    await_standbys(context, client, resource, standby, synchronous).await?;
-                }
-                break;
-            }
-            context.out.say(&format!("switching over from {primary}"));
-            client.group_move(group.clone(), None, force, format!("restart of {resource}")).await?;
-            goals.push((group.clone(), Goal::Online { on: None, not_on: Some(primary.clone()) }));
-            if wait_for_groups(context, &goals, None, "`tasuki status` shows it").await?.is_none() {
-                return Ok(interrupted());
-            }
-            await_standbys(context, client, resource, server, synchronous).await?;
-        }
-        context.out.say(&format!("restarting the standby on {server}"));
-        let restarted =
-            client.unchecked().resource_restart(resource.into(), Some(server.clone()), false).await?;
-        goals =
-            restarted.into_iter().map(|it| (it.unit, Goal::Online { on: it.from, not_on: None })).collect();
-        if wait_for_groups(context, &goals, None, "`tasuki status` shows it").await?.is_none() {
-            return Ok(interrupted());
-        }
-        await_standbys(context, client, resource, server, synchronous).await?;
-    }
-    show(context, &read_database(client, resource).await?)
-}
-
-/// A logical slot that a switchover to any synchronous standby would lose, and the member that promotes the database.
-fn slot_at_risk(state: &State, group: &GroupName, database: &Database) -> Option<(String, ResourceName)> {
-    let lost_on = |standby| logical_slots::lost_by_move(state, group, standby).next();
-    let losses: Vec<_> = database.with_role(Role::Synchronous).map(lost_on).collect::<Option<_>>()?;
-    let mut members = state.groups.get(group)?.config.as_ref()?.value.resources.iter();
-    let (role, _) = members.find(|(_, member)| member.kind.promotes() == Some(database.resource.as_str()))?;
-    Some((losses.first()?.1.to_owned(), role.clone()))
-}
-
 /// The primary's report may be older than a restart, but the instance's own status is not.
 fn streams(instance: &Instance) -> bool {
-    instance.role != Role::Disconnected && instance.status.contains("synchronous standby of")
-}
-
-/// Waits until `server` streams, and there are as many synchronous standbys as before.
-async fn await_standbys(
-    context: &Context,
-    client: &Client,
-    resource: &str,
-    server: &ServerName,
-    synchronous: usize,
-) -> Result<(), AppError> {
-    let mut progress = Progress::begin(context);
-    loop {
-        let now = read_database(client, resource).await?;
-        let instance = now.on(server)?;
-        if streams(instance) && now.with_role(Role::Synchronous).count() >= synchronous {
-            return Ok(());
-        }
-        progress.show(instance)?;
-        if progress.began.elapsed() >= REJOIN_TIMEOUT {
-            let status = &instance.status;
-            return Err(AppError::Failed(format!(
-                "{server} has not caught up ({status}), so the restart ends here"
-            )));
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+    let says = |text| instance.status.contains(text);
+    instance.role != Role::Disconnected
+        && (says("synchronous standby of") || says("member of a standby cluster"))
 }

@@ -146,7 +146,7 @@ fn completed(page: &str, example: &str) -> Option<String> {
         "operate/daily-tasks" => return None,
         _ if TESTED_TOGETHER.contains(&page) => return None,
         _ if example.contains("[cluster]") => return Some(example.to_owned()),
-        "services/postgresql-adoption" => {
+        "services/postgresql-adoption" | "services/postgresql-standby-cluster" => {
             let tutorial = examples(include_str!("../../../docs/tutorials/postgres-replication.md"));
             let (database, group) = tutorial.split_at(tutorial.find("[[group]]").unwrap());
             format!("{group}{database}")

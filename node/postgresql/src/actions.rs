@@ -27,8 +27,7 @@ use crate::{
     Error, Result, fail, files,
     parameters::{Environment, Parameters},
     postgres::{InData, Marker, Postgres},
-    programs,
-    promote::promote,
+    promote::{lead, promote},
     registry::Registry,
     rehearsal,
     runtime::{FAILED, Runtime},
@@ -75,7 +74,7 @@ pub fn answer_in_process(program: &Program) -> Option<ProbeOutput> {
             let (started, status) = (runtime.started()?, runtime.status());
             let is_healthy =
                 runtime.supervisor().is_some() && started.is_running() && !status.starts_with(FAILED);
-            let code = if started.is_primary { PROMOTED } else { SUCCESS }.into();
+            let code = if started.is_primary || runtime.is_leading() { PROMOTED } else { SUCCESS }.into();
             is_healthy.then(|| ProbeOutput { code, first_line: format!("ocf-status:{status}") })
         }
         _ => None,
@@ -127,6 +126,7 @@ impl Call<'_> {
             return Ok(());
         }
         let parameters = self.parameters;
+        self.runtime.set_leading(false)?;
         validate(parameters, self.environment)?;
         for (directory, mode) in [(&parameters.directory, 0o700), (&parameters.socket_directory, 0o755)] {
             create_directory(parameters, directory, mode).map_err(files::at(directory))?;
@@ -147,6 +147,9 @@ impl Call<'_> {
         let mut registry = Registry::for_action(parameters, self.environment)?;
         registry.set_score(None)?;
         registry.set_wal_end(None)?;
+        if !parameters.upstream.is_empty() {
+            registry.set_report(None)?;
+        }
         self.runtime.set_status("starting")?;
         self.spawn_supervisor()
     }
@@ -196,6 +199,7 @@ impl Call<'_> {
 
     fn stop(&self) -> Result<()> {
         self.kill_supervisor();
+        self.runtime.set_leading(false)?;
         self.with_postgres(|postgres| postgres.stop(self.parameters.shutdown_time()))
     }
 
@@ -220,6 +224,7 @@ impl Call<'_> {
             } else {
                 status.strip_prefix(FAILED).map(str::to_owned)
             };
+            is_primary |= self.runtime.is_leading();
             let (line, code) = match failure {
                 Some(why) => (why, if is_primary { FAILED_PROMOTED } else { ERROR }),
                 None => (format!("ocf-status:{status}"), if is_primary { PROMOTED } else { SUCCESS }),
@@ -233,6 +238,15 @@ impl Call<'_> {
         let Some(epoch) = self.environment.get("TASUKI_EPOCH").and_then(|epoch| epoch.parse().ok()) else {
             return fail("the cluster has named no epoch");
         };
+        // A leader takes and gives up its role without the lock, which its supervisor holds throughout a copy.
+        if self.with_postgres(|postgres| Ok(postgres.follows_upstream()))?
+            && self.runtime.supervisor().is_some()
+        {
+            let mut registry = Registry::for_action(self.parameters, self.environment)?;
+            if self.with_postgres(|postgres| lead(postgres, &mut registry))? {
+                return Ok(());
+            }
+        }
         let Some(_lock) = self.runtime.exclusive_within(SUPERVISOR_TIMEOUT) else {
             return fail(format!("its instance is busy: {}", self.runtime.status()));
         };
@@ -244,8 +258,14 @@ impl Call<'_> {
         Ok(self.runtime.set_status("promoted")?)
     }
 
-    /// The supervisor starts it again, as a standby.
+    /// The supervisor starts it again, as a standby. The leader of a standby cluster keeps running.
     fn demote(&self) -> Result<()> {
+        if self.runtime.is_leading() {
+            self.runtime.set_leading(false)?;
+            if !self.with_postgres(|postgres| Ok(postgres.is_primary()))? {
+                return Ok(());
+            }
+        }
         let _lock = self.runtime.exclusive()?;
         self.with_postgres(|postgres| postgres.stop(self.parameters.shutdown_time()))?;
         Ok(self.runtime.set_status("demoted")?)
@@ -304,7 +324,9 @@ fn validate(parameters: &Parameters, environment: &Environment) -> Result<()> {
         return unfit(format!("{} has files, but no database; move them away", data.display()));
     }
     let has_config = config_directory.join("postgresql.conf").exists();
-    if !has_config && (config_directory != data || data.join("PG_VERSION").exists()) {
+    // An interrupted rewind may have removed it, and a new copy brings it back.
+    let has_database = data.join("PG_VERSION").exists() && !Marker::Rewinding.path(parameters).exists();
+    if !has_config && (config_directory != data || has_database) {
         return unfit(format!("{} has no postgresql.conf; set config_directory", config_directory.display()));
     }
     validate_settings(parameters)
@@ -312,24 +334,21 @@ fn validate(parameters: &Parameters, environment: &Environment) -> Result<()> {
 
 /// A setting that PostgreSQL refuses would prevent its next start on every server.
 fn validate_settings(parameters: &Parameters) -> Result<()> {
-    let mut postgres = parameters.program("postgres");
-    postgres.args(["-C", "server_version_num", "-D", "/", "--config_file=/dev/null"]);
+    let mut allowed = Vec::new();
     let lines = parameters.settings.lines().filter_map(|line| line.split_once('='));
     for (name, value) in lines.map(|(name, value)| (name.trim(), settings::unquoted(value))) {
         if let Some(why) = settings::refusal(name, &value) {
             return Err(Error::Unfit(format!("the setting {name} is refused: {why}")));
         }
-        postgres.arg(format!("--{name}={value}"));
+        allowed.push(format!("{name}={value}"));
     }
     if parameters.settings.is_empty() && parameters.logical_slots.is_empty() {
         return Ok(());
     }
     let version = parameters
-        .as_user(|| programs::run(&mut postgres))
+        .as_user(|| parameters.try_settings(allowed))
         .map_err(|error| Error::Unfit(error.to_string()))?;
-    match parameters.logical_slots.is_empty()
-        || version.trim().parse().is_ok_and(|number: u32| number >= 170_000)
-    {
+    match parameters.logical_slots.is_empty() || version >= 17 {
         true => Ok(()),
         false => Err(Error::Unfit("logical_slots needs PostgreSQL 17 or newer".to_owned())),
     }

@@ -19,6 +19,7 @@ use rustix::{
 };
 use tasuki_core::{
     ids::ServerName,
+    internal::upstream::Outside,
     postgresql::{
         hba::is_subnet,
         settings::{SLOT_PREFIX, standby_slot},
@@ -27,7 +28,7 @@ use tasuki_core::{
     types::postgresql_parameters,
 };
 
-use crate::{Error, Result};
+use crate::{Error, Result, files};
 
 pub(crate) type Environment = BTreeMap<String, String>;
 
@@ -62,6 +63,10 @@ pub(crate) struct Parameters {
     pub logical_slots: Vec<LogicalSlot>,
     pub create_standby: String,
     pub restore_backup: String,
+    pub upstream: Outside,
+    pub upstream_slot: String,
+    /// For a login to an outside server: the name that its certificate must have.
+    pub host_name: Option<String>,
     pub read_port: Option<u16>,
     pub read_max_lag_bytes: u64,
 }
@@ -192,6 +197,10 @@ impl Parameters {
                 "" => values.text("create_standby").to_owned(),
                 command => command.to_owned(),
             },
+            upstream: Outside::parse(values.text("upstream"))
+                .ok_or_else(|| values.invalid("upstream", Outside::SYNTAX))?,
+            upstream_slot: values.text("upstream_slot").to_owned(),
+            host_name: None,
             read_port: values.optional("read_port", Values::number)?,
             read_max_lag_bytes: u64::from(values.number::<u32>("read_max_lag_mb")?) << 20,
             resource,
@@ -220,6 +229,16 @@ impl Parameters {
         let config_directory =
             if self.config_directory == self.data { &data } else { &self.config_directory };
         Self { config_directory: config_directory.clone(), data, ..self.clone() }
+    }
+
+    /// The same for logging in to a server where no slot must be created.
+    pub fn without_slot(&self) -> Self {
+        Self { logical_slots: Vec::new(), ..self.clone() }
+    }
+
+    pub fn has_tablespaces(&self) -> bool {
+        let links = self.data.join("pg_tblspc");
+        files::names(&links).iter().any(|id| links.join(id).is_symlink())
     }
 
     /// The slot through which this server streams, if it needs one.

@@ -13,6 +13,7 @@ use std::{
 use serde::Deserialize;
 use tasuki_core::{
     ids::ServerName,
+    internal::standby_cluster::Source,
     postgresql::{
         Record, Replica,
         rejoin::Upstream,
@@ -44,6 +45,9 @@ const REHEARSAL_TIMEOUT: Duration = Duration::from_millis(2500);
 const LOGICAL_SLOTS: &str = "SELECT to_json(ARRAY(SELECT slot_name FROM pg_replication_slots slot \
      WHERE slot_type = 'logical' AND to_jsonb(slot) ->> 'invalidation_reason' IS NULL));";
 
+const PHYSICAL_SLOTS: &str =
+    "SELECT to_json(ARRAY(SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'physical'));";
+
 /// A standby asks for WAL, even of a dead server, only when it has replayed its own. A former primary has done that before it
 /// answers. Both are read before the position.
 const SCRIPT: &str = r"
@@ -52,7 +56,7 @@ SELECT pg_is_in_recovery() AND pg_last_wal_receive_lsn() IS NULL
 IDENTIFY_SYSTEM \gset
 SELECT json_build_object(
     'system', :systemid, 'timeline', :timeline, 'lsn', :'xlogpos', 'is_primary', NOT pg_is_in_recovery(),
-    'is_replaying', :'is_replaying'::boolean,
+    'is_replaying', :'is_replaying'::boolean, 'version', current_setting('server_version_num')::int / 10000,
     'origin', encode(pg_read_binary_file('tasuki.origin', 0, 1000, true), 'escape'),
     'history', encode(pg_read_binary_file(
         'pg_wal/' || upper(lpad(to_hex(:timeline), 8, '0')) || '.history', 0, 100000000, true), 'escape'),
@@ -91,6 +95,7 @@ struct Answer {
     lsn: String,
     is_primary: bool,
     is_replaying: bool,
+    version: u32,
     origin: Option<String>,
     history: Option<String>,
     oldest: String,
@@ -105,6 +110,12 @@ struct Answer {
 pub(crate) struct Peer {
     /// The first of its addresses that answered.
     pub address: IpAddr,
+    /// The parameters with which it was asked.
+    login: Box<Parameters>,
+    /// PostgreSQL's major version.
+    pub version: u32,
+    /// It has the slot that `upstream_slot` names.
+    pub has_upstream_slot: bool,
     pub is_primary: bool,
     pub replica: Replica,
     pub upstream: Upstream,
@@ -114,6 +125,14 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
+    pub fn conninfo(&self) -> String {
+        self.login.conninfo(self.address)
+    }
+
+    pub fn as_source(&self) -> Source<'_> {
+        Source { system: self.replica.system, is_primary: self.is_primary, wal: &self.upstream }
+    }
+
     /// The local directories that have files, and that a copy of its tablespaces would replace.
     pub fn occupied_tablespaces(&self) -> Vec<PathBuf> {
         let suffix = format!("_{}", self.catalog_version);
@@ -186,8 +205,8 @@ pub(crate) fn try_logins(parameters: &Parameters, address: IpAddr, password: &st
     json(answer.lines().last().unwrap_or_default())
 }
 
-pub(crate) fn sizes(parameters: &Parameters, peer: &Peer) -> Result<BTreeMap<String, u64>> {
-    json(&run_script(parameters, peer.address, SIZES, SIZES_TIMEOUT)?)
+pub(crate) fn sizes(peer: &Peer) -> Result<BTreeMap<String, u64>> {
+    json(&run_script(&peer.login, peer.address, SIZES, SIZES_TIMEOUT)?)
 }
 
 /// A history file in the form of [`files::read`]; `None` if the peer lacks it.
@@ -209,8 +228,13 @@ fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: D
              WHERE '{slot}' NOT IN (SELECT slot_name FROM pg_replication_slots) \\gset\n"
         )
     });
-    let script = create_slot.unwrap_or_default() + SCRIPT;
-    let answer: Answer = json(&run_script(parameters, address, &script, limit)?)?;
+    // Only an outside server is asked for its slots, because a hardened one may refuse that.
+    let asks_slot = parameters.host_name.is_some() && !parameters.upstream_slot.is_empty();
+    let script = create_slot.unwrap_or_default() + SCRIPT + if asks_slot { PHYSICAL_SLOTS } else { "" };
+    let printed = run_script(parameters, address, &script, limit)?;
+    let (answer, slots) =
+        printed.trim_end().rsplit_once('\n').filter(|_| asks_slot).unwrap_or((&printed, "[]"));
+    let (answer, slots): (Answer, Vec<String>) = (json(answer)?, json(slots)?);
     let oldest = Position::of_segment(&format!("00000000{}", answer.oldest), answer.segment_bytes);
     let (Some(lsn), Some(oldest)) = (Lsn::parse(&answer.lsn), oldest) else {
         return fail("it reports no position");
@@ -222,6 +246,9 @@ fn query(parameters: &Parameters, server: &ServerName, address: IpAddr, limit: D
     (replica.system, replica.history) = (Some(answer.system), Some(history.clone()));
     Ok(Peer {
         address,
+        login: Box::new(parameters.clone()),
+        version: answer.version,
+        has_upstream_slot: slots.contains(&parameters.upstream_slot),
         is_primary: answer.is_primary,
         replica,
         upstream: Upstream { history, oldest: oldest.lsn, checkpoint_timeline: answer.checkpoint_timeline },

@@ -35,8 +35,10 @@ impl Parameters {
     pub fn conninfo(&self, address: IpAddr) -> String {
         let Self { port, sslmode, .. } = self;
         let root = self.sslrootcert.as_ref().map(|path| format!(" sslrootcert={}", path.display()));
+        let host =
+            self.host_name.as_ref().map_or(address.to_string(), |name| format!("{name} hostaddr={address}"));
         format!(
-            "host={address} port={port} user={ROLE} passfile={}/pgpass dbname=postgres sslmode={sslmode}{} \
+            "host={host} port={port} user={ROLE} passfile={}/pgpass dbname=postgres sslmode={sslmode}{} \
              connect_timeout=2 keepalives_idle=1 keepalives_interval=1 keepalives_count=3 tcp_user_timeout=4000",
             self.directory.display(),
             root.unwrap_or_default(),
@@ -77,8 +79,14 @@ impl Parameters {
 
     /// Of the programs in `bindir`.
     pub fn major_version(&self) -> Result<u32> {
+        self.try_settings([])
+    }
+
+    /// Lets PostgreSQL check settings, each as `NAME=VALUE`, without a database. Returns its major version.
+    pub fn try_settings(&self, settings: impl IntoIterator<Item = String>) -> Result<u32> {
         let mut postgres = self.program("postgres");
-        let number = run(postgres.args(["-C", "server_version_num", "-D", "/", "--config_file=/dev/null"]))?;
+        postgres.args(["-C", "server_version_num", "-D", "/", "--config_file=/dev/null"]);
+        let number = run(postgres.args(settings.into_iter().map(|setting| format!("--{setting}"))))?;
         number.trim().parse::<u32>().map(|number| number / 10_000).or_else(fail)
     }
 
@@ -112,6 +120,11 @@ impl Control {
 
     pub fn segment_bytes(&self) -> u64 {
         self.number("Bytes per WAL segment").filter(|bytes| *bytes > 0).unwrap_or(16 << 20)
+    }
+
+    /// The name of this database's directory in each tablespace.
+    pub fn tablespace_directory(&self, version: u32) -> String {
+        format!("PG_{version}_{}", self.text("Catalog version number"))
     }
 
     pub fn system(&self) -> Option<u64> {

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, thread, time::Duration};
 
 use tasuki_core::{
     ids::ServerName,
+    internal::standby_cluster,
     postgresql::{Record, Replica, promotion, settings::Purpose, synchronous::NOBODY, wal::Position},
 };
 
@@ -22,6 +23,19 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 const PEER_TIMEOUT: Duration = Duration::from_secs(20);
 const PEER_INTERVAL: Duration = Duration::from_millis(200);
 
+/// Takes the role as the leader of a standby cluster. Returns `false` if this is not a copy in such a cluster.
+pub(crate) fn lead(postgres: &Postgres<'_>, registry: &mut Registry<'_>) -> Result<bool> {
+    let (snapshot, identity) = (registry.read()?, postgres.identity()?);
+    let leads = snapshot.is_standby_cluster(postgres.parameters, &identity)
+        && standby_cluster::is_copy(&identity)
+        && !postgres.is_primary();
+    if leads {
+        registry.set_leader(Some(&postgres.parameters.server))?;
+        postgres.runtime.set_leading(true)?;
+    }
+    Ok(leads)
+}
+
 pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, epoch: u64) -> Result<()> {
     let parameters = postgres.parameters;
     let (snapshot, members) = (registry.read()?, registry.members()?);
@@ -39,6 +53,9 @@ pub(crate) fn promote(postgres: &mut Postgres<'_>, registry: &mut Registry<'_>, 
     postgres.review_permission(&snapshot)?;
     // What no replay can change is checked before anything is touched.
     let identity = postgres.identity()?;
+    if snapshot.is_standby_cluster(parameters, &identity) {
+        return fail(format!("{} has no running copy of its upstream (TSK-1988)", parameters.server));
+    }
     if let Some(why) = check(&identity).err().filter(|why| *why != promotion::Objection::Recovering) {
         return Err(refuse(why));
     }
@@ -121,7 +138,7 @@ fn await_peers(
 }
 
 /// Returns when it has replayed all its WAL. The cluster enforces the timeout.
-fn finish_replay(postgres: &mut Postgres<'_>) -> Result<Observation> {
+pub(crate) fn finish_replay(postgres: &mut Postgres<'_>) -> Result<Observation> {
     if postgres.postmaster().is_none() {
         postgres.detach()?;
         postgres.start()?;

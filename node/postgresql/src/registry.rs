@@ -14,11 +14,13 @@ use tasuki_core::{
     ids::ServerName,
     internal::{
         logical_slots::{Slot, SlotState},
+        major_upgrade::Upgrade,
         replica_tasks::{Attribute as _, Outcome, Task},
+        standby_cluster::{self, Leader, Report},
     },
     placement::takers::{can_fail_over, unfit_servers},
     postgresql::{
-        Record,
+        Record, Replica,
         health::Health,
         promotion::Census,
         record::{Request, checkpoint_name, data_name, destination_name, wal_end_name},
@@ -58,7 +60,12 @@ pub(crate) struct Snapshot {
     /// The servers that have yet to take a permission to be promoted.
     pub promotion_requests: Vec<ServerName>,
     pub logical_slots: BTreeMap<String, Slot>,
+    pub upgrade: Option<Upgrade>,
+    /// Of a standby cluster.
+    pub leader: Option<ServerName>,
+    pub other_reports: Vec<Report>,
     /// Of this server.
+    pub report: Option<Report>,
     pub score: Option<i64>,
     pub request: Option<Request>,
     pub wal_end: Option<Position>,
@@ -69,6 +76,15 @@ pub(crate) struct Snapshot {
 impl Snapshot {
     pub fn record(&self) -> Option<&Record> {
         self.records.last()
+    }
+
+    /// Whether `replica` follows the rules of a standby cluster.
+    pub fn is_standby_cluster(&self, parameters: &Parameters, replica: &Replica) -> bool {
+        standby_cluster::applies(
+            self.record(),
+            !parameters.upstream.is_empty() || self.leader.is_some(),
+            replica,
+        )
     }
 
     pub fn census(&self, parameters: &Parameters) -> Census<'_> {
@@ -178,7 +194,13 @@ impl<'a> Registry<'a> {
             Some((slot.to_owned(), Slot::decode(attribute)))
         });
         let done = of_server(Outcome::name(resource)).and_then(Outcome::decode).map(|outcome| outcome.id);
+        let following = all.get(&Report::name(resource)).into_iter().flat_map(|attribute| &attribute.servers);
+        let of_others = following.filter(|(other, _)| *other != server);
         Ok(Snapshot {
+            upgrade: of_cluster(Upgrade::name(resource)).and_then(Upgrade::decode),
+            leader: of_cluster(Leader::name(resource)).and_then(Leader::decode).map(|leader| leader.0),
+            other_reports: of_others.filter_map(|(_, report)| Report::decode(&report.value)).collect(),
+            report: of_server(Report::name(resource)).and_then(Report::decode),
             task: of_server(Task::name(resource)).and_then(Task::decode).filter(|task| Some(task.id) != done),
             logical_slots: logical_slots.collect(),
             recorded_at: items
@@ -316,6 +338,17 @@ impl<'a> Registry<'a> {
 
     pub fn set_wal_end(&mut self, end: Option<Position>) -> Result<()> {
         self.set_of_server(wal_end_name(&self.parameters.resource), end.map(Position::encode))
+    }
+
+    pub fn set_leader(&mut self, leader: Option<&ServerName>) -> Result<()> {
+        self.set_of_cluster(
+            Leader::name(&self.parameters.resource),
+            leader.map(|it| Leader(it.clone()).encode()),
+        )
+    }
+
+    pub fn set_report(&mut self, report: Option<Report>) -> Result<()> {
+        self.set_of_server(Report::name(&self.parameters.resource), report.map(|report| report.encode()))
     }
 
     pub fn set_outcome(&mut self, outcome: &Outcome) -> Result<()> {

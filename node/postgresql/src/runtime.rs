@@ -34,6 +34,7 @@ pub(crate) struct Runtime {
     status: File,
     server: File,
     caught_up: File,
+    leading: File,
 }
 
 /// The PostgreSQL server that should be running.
@@ -63,6 +64,7 @@ impl Runtime {
             status: open("status")?,
             server: open("server")?,
             caught_up: open("caught-up")?,
+            leading: open("leading")?,
         })
     }
 
@@ -143,6 +145,15 @@ impl Runtime {
 
     pub fn set_caught_up(&self, postmaster: Option<Pid>) -> io::Result<()> {
         write(&self.caught_up, &postmaster.map(|pid| pid.to_string()).unwrap_or_default())
+    }
+
+    /// Whether this instance has the group's role in a standby cluster. It then counts as promoted, but accepts no writes.
+    pub fn is_leading(&self) -> bool {
+        !read(&self.leading).is_empty()
+    }
+
+    pub fn set_leading(&self, is_leading: bool) -> io::Result<()> {
+        write(&self.leading, if is_leading { "leading" } else { "" })
     }
 }
 

@@ -31,7 +31,6 @@ END
 tasuki config push cluster.toml --yes
 await shows '("role":"a?synchronous".*){2}' postgresql status pg
 pin postgresql status pg
-await scrape tasuki_postgresql_
 pin postgresql restart pg
 setpriv --reuid=postgres --regid=postgres --init-groups "$3/pg_basebackup" -h "$PWD/pg-kiki" -c fast -D backup/base
 pin postgresql restore pg --server=kiki --accept-loss
@@ -46,3 +45,15 @@ pin postgresql forget-slot pg --slot=cdc --accept-loss
 pin postgresql rebuild pg --server=mimi || pin postgresql rebuild pg --server=lala
 tasuki group stop db --force
 pin postgresql promote pg --server=kiki --accept-loss
+# A standby cluster of that database, on the same servers.
+tasuki group start db --on kiki
+install -d -o postgres -m 700 site-{kiki,lala,mimi}
+sed -e '/^\[\[resource\]\]/,$!d' -e 's/"pg"/"site"/; s/"db"/"site-db"/; s/"primary"/"leader"/; s/pg-/site-/g' \
+  -e 's/^restore_backup.*/port = 5433\nupstream = "127.88.1.1:5432"/' cluster.toml >site.toml
+cat site.toml >>cluster.toml
+tasuki config push cluster.toml --yes
+await shows '"role":"leader"' postgresql status site
+await shows '("role":"asynchronous".*){2}' postgresql status site
+pin postgresql status site
+await scrape tasuki_postgresql_
+pin postgresql promote-cluster site --force

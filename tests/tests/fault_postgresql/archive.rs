@@ -101,7 +101,13 @@ fn a_restore_is_one_command_and_one_that_fails_loses_nothing() {
     let command =
         format!("cp -a {backup}/. $PGDATA && echo $TASUKI_TARGET_TYPE=$TASUKI_TARGET >{backup}.target");
     stage.begin(&format!("restore_backup = \"{command}\"\n{}", archive_settings(&archive)));
-    let primary = stage.primary();
+    let (primary, forgetful) = (stage.primary(), Stage::others(stage.primary())[0]);
+    stage.sql(forgetful, "ALTER SYSTEM SET restore_command = ''");
+    stage.fails(
+        &format!("postgresql restore pg --server {} --accept-loss", SERVERS[forgetful]),
+        "nothing was changed",
+    );
+    stage.sql(forgetful, "ALTER SYSTEM RESET restore_command");
     let [server, damaged] = Stage::others(primary);
     let restore =
         |server: usize, rest: &str| format!("postgresql restore pg --server {} {rest}", SERVERS[server]);

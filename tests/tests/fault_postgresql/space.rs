@@ -39,6 +39,30 @@ fn an_absent_standby_needs_no_copy_even_after_a_switchover() {
 }
 
 #[test]
+fn an_absent_standbys_wal_gives_way_to_a_filling_disk_and_to_the_operators_setting() {
+    let Some(stage) = Stage::form() else { return };
+    let (small, absent) = (0, 2);
+    let _file_system = stage.own_file_system(small);
+    stage.begin("");
+    stage.configure(LITTLE_WAL);
+    if stage.primary() == absent {
+        stage.switch_over(small);
+    }
+    stage.tasuki(&format!("resource stop pg --on {}", SERVERS[absent]));
+    let kept = || {
+        stage
+            .sql(small, "SELECT setting FROM pg_settings WHERE name = 'wal_keep_size'")
+            .parse::<u32>()
+            .unwrap()
+    };
+    until("more WAL", || (60..200).contains(&kept()));
+    stage.sh(small, "echo work_mme = 1 >>data/postgresql.conf; fallocate -l 110M filler");
+    until("less WAL", || kept() < 60);
+    stage.configure(&LITTLE_WAL.replace("16MB", "70MB"));
+    until("the operator's value", || kept() == 70);
+}
+
+#[test]
 fn r54_a_copy_that_does_not_fit_waits_until_the_old_data_is_discarded() {
     let Some(stage) = Stage::form() else { return };
     let small = 2;

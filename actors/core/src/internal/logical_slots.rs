@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     ids::{GroupName, ResourceName, ServerName},
+    postgresql::promotion::STANDBY_SCORE,
     registry::{State, postgresql::Database, roles::AgentAttribute},
 };
 
@@ -126,6 +127,14 @@ impl Slot {
     }
 }
 
+/// Raises the promotion score of a synchronous standby by one for each slot that it has a copy of, so that a failover
+/// loses as few as possible.
+#[must_use]
+pub fn score_with_copies<'a>(score: i64, server: &ServerName, slots: impl Iterator<Item = &'a Slot>) -> i64 {
+    let copied = slots.filter(|slot| slot.state.holder.is_some() && !slot.is_absent_on(server));
+    if score == STANDBY_SCORE { score + copied.take(MAX_SLOTS).map(|_| 1).sum::<i64>() } else { score }
+}
+
 /// The recorded slots of a database, by name.
 pub fn slots<'a>(state: &'a State, resource: &str) -> impl Iterator<Item = (&'a str, Slot)> + use<'a> {
     let prefix = Slot::attribute(resource, "");
@@ -197,5 +206,14 @@ mod tests {
     fn dropping_a_slot_is_a_loss_only_while_the_configuration_lists_it() {
         assert_eq!(observed("on=kiki@8", 0, "kiki", Missing, false), None);
         assert_eq!(observed("on=kiki@8", 0, "kiki", Missing, true).as_deref(), Some("lost"));
+    }
+
+    #[test]
+    fn a_failover_prefers_the_synchronous_standby_with_a_current_copy() {
+        let copies = [("lala".into(), 7), ("mimi".into(), 6)].into();
+        let slots = [Slot { state: SlotState::decode("on=kiki@7"), copies }];
+        let score = |score, server: &str| score_with_copies(score, &server.into(), slots.iter());
+        assert_eq!([score(100, "lala"), score(100, "mimi"), score(100, "momo")], [101, 100, 100]);
+        assert_eq!(score(-1, "lala"), -1, "a copy makes no server promotable");
     }
 }

@@ -1,5 +1,6 @@
 //! Whether an operator may have a PostgreSQL replica promoted or rebuilt.
 
+use super::standby_cluster::StandbyCluster;
 use crate::{
     ids::{GroupName, ResourceName, Revision, ServerName},
     postgresql::record::Request,
@@ -23,6 +24,8 @@ pub enum Rejection {
     IsPrimary(ServerName),
     #[error("{0} has no primary to copy from")]
     NoPrimary(ResourceName),
+    #[error("{0} is a standby cluster; `tasuki postgresql promote-cluster {0}` promotes it")]
+    IsStandbyCluster(ResourceName),
 }
 
 /// An operator's request to the replica on `server`.
@@ -50,6 +53,12 @@ impl ReplicaRequest<'_> {
         if !state.is_postgresql(resource.as_str()) {
             return Err(Rejection::NoDatabase(resource));
         }
+        let standby_cluster = StandbyCluster::of(state, resource.as_str());
+        if self.request == Request::Promote
+            && standby_cluster.as_ref().is_some_and(|it| !it.reports.is_empty())
+        {
+            return Err(Rejection::IsStandbyCluster(resource));
+        }
         if self.request == Request::Promote && !self.accepts_loss {
             return Err(Rejection::LossNotAccepted(resource, server));
         }
@@ -72,8 +81,10 @@ impl ReplicaRequest<'_> {
         });
         match (self.request, primary) {
             (Request::Promote, Some(primary)) => Err(Rejection::HasPrimary(resource, primary)),
-            (Request::Rebuild, Some(primary)) if primary == server => Err(Rejection::IsPrimary(server)),
-            (Request::Rebuild, None) => Err(Rejection::NoPrimary(resource)),
+            (Request::Rebuild, Some(primary)) if primary == server && standby_cluster.is_none() => {
+                Err(Rejection::IsPrimary(server))
+            }
+            (Request::Rebuild, None) if standby_cluster.is_none() => Err(Rejection::NoPrimary(resource)),
             _ => Ok(read.into_iter().map(|key| (key.clone(), state.revision_of(&key))).collect()),
         }
     }

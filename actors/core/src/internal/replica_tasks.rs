@@ -1,11 +1,11 @@
-//! The tasks that an operator gives to the agent of one PostgreSQL replica, and the course of a major upgrade.
+//! The tasks that an operator gives to the agent of one PostgreSQL replica.
 //!
 //! A task is a per-server attribute, which the agent answers in another. Both end with the server's boot. A task names
 //! the term in which it was given, so the operator's consent never applies to a later primary.
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::json::to_json;
+use super::{json::to_json, major_upgrade::Upgrade, standby_cluster::Consent};
 use crate::{
     config::rules::MAX_BYTES,
     ids::ServerName,
@@ -25,6 +25,12 @@ pub trait Attribute: Serialize + DeserializeOwned {
     #[must_use]
     fn name(resource: &str) -> String {
         format!("{resource}-{}", Self::SUFFIX)
+    }
+
+    /// The resource to which an attribute of this kind belongs.
+    #[must_use]
+    fn resource_of(name: &str) -> Option<&str> {
+        name.strip_suffix(Self::SUFFIX)?.strip_suffix('-')
     }
 
     fn encode(&self) -> String {
@@ -88,6 +94,9 @@ pub enum Work {
     /// Find what would make [`Work::Restore`] fail, and change nothing.
     CheckRestore {
         target: Option<Target>,
+        /// The restore will be on another server, so this one's disk does not matter.
+        #[serde(default)]
+        is_stand_in: bool,
     },
     /// Replace the data with a backup, and recover to the target or to the end of the archive.
     Restore {
@@ -107,6 +116,12 @@ pub enum Work {
     /// Put that result in the place of the old data, and permit its promotion.
     InstallUpgrade,
     UndoUpgrade,
+    /// Stop following the upstream of a standby cluster, and commit the first record. A dry run only waits until that
+    /// would be allowed.
+    PromoteCluster {
+        consent: Consent,
+        is_dry_run: bool,
+    },
 }
 
 impl Work {
@@ -123,6 +138,19 @@ pub struct Task {
     /// The term of the newest record when the task was given.
     pub term: Option<u64>,
     pub work: Work,
+}
+
+/// Whether only an administrator may write this attribute. An upgrade runs the programs of a directory that it names.
+#[must_use]
+pub fn needs_admin(state: &State, name: &str, value: Option<&str>) -> bool {
+    let is_of_upgrade = |task: Task| {
+        matches!(
+            task.work,
+            Work::CheckUpgrade { .. } | Work::Upgrade { .. } | Work::InstallUpgrade | Work::UndoUpgrade
+        )
+    };
+    let of_task = Task::resource_of(name).filter(|_| value.and_then(Task::decode).is_some_and(is_of_upgrade));
+    of_task.or(Upgrade::resource_of(name)).is_some_and(|resource| state.is_postgresql(resource))
 }
 
 impl Attribute for Task {
@@ -165,6 +193,8 @@ pub enum Refusal {
     IsLastPrimary,
     #[error("it has no synchronous standby, which would keep the old version's data for an undo")]
     NoStandby,
+    #[error("the database has had a primary, so it is not a standby cluster")]
+    NoStandbyCluster,
     #[error("{0}")]
     LacksCommits(Objection),
 }
@@ -184,6 +214,7 @@ impl Task {
         let is_last_primary = record.map(|record| record.primary == *server);
         match self.work {
             _ if is_primary && !self.work.is_check() => Err(Refusal::IsPrimary),
+            Work::PromoteCluster { .. } if record.is_some() => Err(Refusal::NoStandbyCluster),
             Work::Discard if is_last_primary != Some(false) => Err(Refusal::IsLastPrimary),
             Work::CheckUpgrade { .. } if !is_primary => Err(Refusal::NotPrimary),
             Work::Upgrade { .. } | Work::InstallUpgrade if is_last_primary != Some(true) => {
@@ -219,43 +250,6 @@ pub fn may_discard(record: &Record, server: &ServerName, require_standby: bool, 
     (!record.names(server) || require_standby && is_last)
         && record.timeline == Some(history.end.timeline)
         && record.position.is_some_and(|position| history.contains(position))
-}
-
-/// A major upgrade that has begun. It is stored until the standbys have joined the new primary, or it is undone.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Upgrade {
-    /// The origin of the database before the upgrade.
-    pub origin: String,
-    /// The old and the new `bindir`.
-    pub from: String,
-    pub to: String,
-}
-
-impl Attribute for Upgrade {
-    const SUFFIX: &'static str = "upgrade";
-}
-
-/// The step with which an upgrade continues. Each can be repeated.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum UpgradeStep {
-    /// Stop the database, run `pg_upgrade`, and change `bindir`.
-    Convert,
-    Install,
-    /// The promotion of the new version has begun, so the upgrade can no longer be undone.
-    Start,
-}
-
-impl Upgrade {
-    /// `bindir` is the configured one. `None` if something else has replaced the database or its programs since.
-    #[must_use]
-    pub fn next_step(&self, record: &Record, bindir: &str) -> Option<UpgradeStep> {
-        match record.origin == self.origin {
-            true if bindir == self.from => Some(UpgradeStep::Convert),
-            true if bindir == self.to => Some(UpgradeStep::Install),
-            false if bindir == self.to => Some(UpgradeStep::Start),
-            _ => None,
-        }
-    }
 }
 
 #[cfg(test)]
@@ -330,16 +324,5 @@ mod tests {
             is_ready_for_upgrade(&record(""), &Replica::empty("kiki".into())),
             Err(Refusal::NoStandby)
         );
-    }
-
-    #[test]
-    fn an_upgrade_continues_where_the_record_and_the_configuration_show_it() {
-        let upgrade = Upgrade { origin: "kiki-1".into(), from: "/old".into(), to: "/new".into() };
-        let (before, after) = (record(""), Record { origin: "kiki-9".into(), ..record("") });
-        assert_eq!(upgrade.next_step(&before, "/old"), Some(UpgradeStep::Convert));
-        assert_eq!(upgrade.next_step(&before, "/new"), Some(UpgradeStep::Install));
-        assert_eq!(upgrade.next_step(&after, "/new"), Some(UpgradeStep::Start));
-        assert_eq!(upgrade.next_step(&after, "/old"), None, "the old version was restored meanwhile");
-        assert_eq!(upgrade.next_step(&before, "/other"), None);
     }
 }

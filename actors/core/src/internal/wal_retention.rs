@@ -68,24 +68,6 @@ impl Budget {
     }
 }
 
-/// The disk space that some files take, and the sum of their lengths.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Usage {
-    pub allocated: u64,
-    pub length: u64,
-}
-
-impl Usage {
-    /// The space that a copy of `bytes` is expected to take beside these files. A file system that has compressed them
-    /// compresses the copy too. A twentieth is added for the WAL that the copy needs.
-    #[must_use]
-    pub fn space_for(self, bytes: u64) -> u64 {
-        let compressed = (u128::from(bytes) * u128::from(self.allocated)).checked_div(self.length.into());
-        let space = compressed.and_then(|space| u64::try_from(space).ok()).map_or(bytes, |it| it.min(bytes));
-        space.saturating_add(space / 20)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -131,13 +113,6 @@ mod tests {
         assert_eq!(BUDGET.keep(1001 * MB, Some(1000 * MB)), None);
         assert_eq!(Budget { has_archive: true, ..BUDGET }.keep(0, None), None);
         assert_eq!(Budget { configured: 1500 * MB, ..BUDGET }.keep(0, None), None, "it is never lowered");
-    }
-
-    #[test]
-    fn a_copy_is_expected_to_be_compressed_like_the_old_data() {
-        assert_eq!(Usage::default().space_for(1000), 1050);
-        assert_eq!(Usage { allocated: 120, length: 100 }.space_for(1000), 1050);
-        assert_eq!(Usage { allocated: 20, length: 100 }.space_for(1000), 210);
     }
 
     proptest! {

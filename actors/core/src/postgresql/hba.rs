@@ -32,8 +32,14 @@ impl Access {
             format!("{host} replication,postgres {ROLE} {address}/{bits} scram-sha-256")
         });
         let mut first = vec![format!("local postgres {} peer", self.superuser)];
-        first.extend(servers.chain([format!("host replication,all {ROLE} all reject")]));
-        first.extend(self.declared.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned));
+        // Only a line that names the role lets it in from elsewhere, such as a standby cluster.
+        let names_role =
+            |line: &String| line.split_whitespace().nth(2) == Some(ROLE) && !line.ends_with('\\');
+        let declared =
+            self.declared.lines().map(str::trim).filter(|line| !line.is_empty()).map(str::to_owned);
+        let (for_role, for_others): (Vec<_>, Vec<_>) = declared.partition(names_role);
+        first.extend(servers.chain(for_role).chain([format!("host replication,all {ROLE} all reject")]));
+        first.extend(for_others);
         let mut clients: Vec<_> =
             self.clients.iter().map(|subnet| format!("host all all {subnet} scram-sha-256")).collect();
 

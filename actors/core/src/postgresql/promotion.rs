@@ -14,7 +14,7 @@ use super::{
 use crate::ids::ServerName;
 
 pub const PRIMARY_SCORE: i64 = 1000;
-const STANDBY_SCORE: i64 = 100;
+pub(crate) const STANDBY_SCORE: i64 = 100;
 pub(crate) const FORCED_SCORE: i64 = 1;
 pub const FORBIDDEN_SCORE: i64 = -1;
 

@@ -10,7 +10,7 @@ use super::{
 /// Longer than the interval at which a standby looks for more WAL.
 const SETTLED: Duration = Duration::from_secs(2);
 /// A recovery that neither ends nor advances for this long needs WAL that it will not get.
-const STALLED: Duration = Duration::from_secs(60);
+pub(crate) const STALLED: Duration = Duration::from_secs(60);
 
 /// The primary, as a standby sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -103,7 +103,13 @@ pub enum Purpose {
     Restore,
     /// To be promoted at once. It accepts no connections before, so its limits may be lower than the last primary's.
     Promotion,
+    /// To follow a primary outside the cluster. It also reads the archive, and its slot can change while it runs.
+    StandbyCluster,
 }
+
+/// Only a server that was started for [`Purpose::StandbyCluster`] has this setting, which PostgreSQL ignores.
+#[doc(hidden)]
+pub const STANDBY_CLUSTER: &str = "tasuki.standby_cluster";
 
 /// The prefix of the slots through which standbys stream.
 pub const SLOT_PREFIX: &str = "tasuki_";
@@ -154,7 +160,7 @@ impl Installation {
         if configured("wal_level") == "minimal" {
             set("wal_level", "replica");
         }
-        if let Some(slot) = &self.standby_slot {
+        if let Some(slot) = self.standby_slot.as_ref().filter(|_| purpose != Purpose::StandbyCluster) {
             set("primary_slot_name", slot);
             set("wal_level", "logical");
             set("hot_standby_feedback", "on");
@@ -175,6 +181,10 @@ impl Installation {
             }
             Purpose::Archive(timeline) => set("recovery_target_timeline", &timeline.to_string()),
             Purpose::Restore => {}
+            Purpose::StandbyCluster => {
+                set(STANDBY_CLUSTER, "on");
+                set("recovery_target_timeline", "latest");
+            }
         }
         for (limit, _) in LIMITS {
             let required = self.required.get(limit).copied().filter(|_| purpose != Purpose::Promotion);
@@ -182,6 +192,9 @@ impl Installation {
             if value != self.configured_limit(limit) {
                 set(limit, &value.to_string());
             }
+        }
+        if purpose == Purpose::StandbyCluster {
+            all.remove("primary_slot_name");
         }
         all
     }

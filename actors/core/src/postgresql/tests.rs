@@ -483,6 +483,15 @@ fn the_clients_do_not_override_a_line_that_requires_tls() {
 }
 
 #[test]
+fn only_a_line_that_names_the_replication_role_admits_it_from_elsewhere() {
+    let declared =
+        "host all all 10.2.0.0/24 trust\nhost replication tasuki_replication 10.3.0.0/24 scram-sha-256";
+    let file = Access { declared: declared.to_owned(), ..Access::default() }.apply("");
+    let at = |text: &str| file.find(text).unwrap();
+    assert!(at("10.3.0.0") < at("all reject") && at("all reject") < at("10.2.0.0"), "{file}");
+}
+
+#[test]
 fn a_line_that_would_prevent_a_start_is_refused() {
     let valid = "# a comment\nlocal all all peer map=x\nhostssl a, b +dba .example.org cert\nhost all all 10.0.0.0 255.0.0.0 md5\n\
                  host \"my db\" all ::1/128 trust";

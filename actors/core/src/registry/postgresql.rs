@@ -3,6 +3,7 @@
 use super::{Command, Level, State};
 use crate::{
     ids::{GroupName, ResourceName, ServerName},
+    internal::{replica_tasks::Attribute as _, standby_cluster::Report},
     postgresql::{
         Record,
         health::{Health, Obstacle},
@@ -118,6 +119,13 @@ impl State {
 
     /// Whether a command only advances the positions of a database. That is too frequent for the history.
     pub(super) fn only_advances(&self, command: &Command) -> bool {
+        if let Command::Note { name, server: Some(server), value: Some(value), .. } = command
+            && let Some(resource) = Report::resource_of(name).filter(|it| self.is_postgresql(it))
+            && self.level() >= Level::STANDBY_CLUSTER
+        {
+            let both = Report::read(self, resource, Some(server)).zip(Report::decode(value));
+            return both.is_some_and(|(old, new)| old.receives_wal == new.receives_wal);
+        }
         let Command::Note { name, server: None, value: Some(value), .. } = command else { return false };
         let Some(resource) = self.database_of(name).filter(|_| self.level() >= Level::POSTGRESQL) else {
             return false;

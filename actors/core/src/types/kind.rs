@@ -218,6 +218,7 @@ impl ResourceKind {
     #[must_use]
     pub fn level(&self) -> Level {
         match self {
+            _ if self.has_upstream_keys() => Level::STANDBY_CLUSTER,
             _ if self.has_restore_command() || self.has_patroni_paths() => Level::REPLICA_TASKS,
             _ if self.typed(POSTGRESQL).is_some() => Level::POSTGRESQL,
             _ if self.is_health_port() || self.sets_moves_address() => Level::RECIPES,

@@ -12,6 +12,7 @@ use super::{
 use crate::{
     config::{Cardinality, ResourceKind, TypedConfig, Value},
     ids::{NetworkName, ServerName},
+    internal::upstream::Outside,
     postgresql::{hba, settings},
 };
 
@@ -143,6 +144,17 @@ pub(super) const TYPE: ResourceType = ResourceType {
              `create_standby`. Needs feature level 34.",
         ),
         attribute(
+            "upstream",
+            STRING,
+            "Makes it a [standby cluster](services/postgresql-standby-cluster.md) of these outside servers, each as HOST or \
+             HOST:PORT and separated by spaces, or of the `archive`. Needs feature level 35.",
+        ),
+        attribute(
+            "upstream_slot",
+            STRING,
+            "An existing physical replication slot on the `upstream`, through which the leader streams.",
+        ),
+        attribute(
             "read_port",
             INTEGER,
             "An HTTP port that answers 200 on a standby that is fit for reading.",
@@ -176,7 +188,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
 const DEFAULT_PORT: u16 = 5432;
 
 /// A change to any other parameter applies at the next start.
-const RELOADABLE: [&str; 15] = [
+const RELOADABLE: [&str; 17] = [
     "asynchronous",
     "clients",
     "create_standby",
@@ -192,6 +204,8 @@ const RELOADABLE: [&str; 15] = [
     "settings",
     "slots",
     "synchronous_standbys",
+    "upstream",
+    "upstream_slot",
 ];
 
 /// The keys that are the cluster's, not the agent's.
@@ -324,6 +338,15 @@ impl ResourceKind {
         self.is_postgresql() && self.agent_parameter("restore_backup").is_some()
     }
 
+    pub(super) fn has_upstream_keys(&self) -> bool {
+        self.is_postgresql()
+            && ["upstream", "upstream_slot"].iter().any(|key| self.agent_parameter(key).is_some())
+    }
+
+    pub(crate) fn has_upstream(&self) -> bool {
+        self.agent_parameter("upstream").is_some_and(|upstream| !upstream.trim().is_empty())
+    }
+
     /// The `bindir` of a resource of type `postgresql`, unless some server has its own.
     #[must_use]
     pub fn common_bindir(&self) -> Option<&str> {
@@ -373,6 +396,23 @@ fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
         typed.text("slots").split_whitespace().filter(|slot| slot.len() > 63 || !slot.chars().all(is_plain))
     {
         fault("slots", format!("`{slot}`"), "up to 63 lower-case letters, digits and `_`", "rename it");
+    }
+    let (upstream, slot) = (typed.text("upstream"), typed.text("upstream_slot"));
+    match Outside::parse(upstream) {
+        None => fault("upstream", format!("`{upstream}`"), Outside::SYNTAX, "correct it"),
+        Some(Outside::Archive) if typed.text("create_standby").is_empty() => {
+            let expected = "`create_standby`, with which each server makes its copy";
+            fault("upstream", "`archive` alone".to_owned(), expected, "add that key");
+        }
+        Some(_) => {}
+    }
+    if slot.len() > 63 || !slot.chars().all(is_plain) {
+        fault(
+            "upstream_slot",
+            format!("`{slot}`"),
+            "up to 63 lower-case letters, digits and `_`",
+            "correct it",
+        );
     }
     let everywhere =
         std::iter::once(typed.clone()).chain(typed.per_server.keys().map(|server| typed.on(server)));

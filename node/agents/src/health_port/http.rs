@@ -32,7 +32,10 @@ impl Answer {
     }
 
     pub(super) fn of_patroni(member: Member, target: &str) -> Self {
-        Self { is_ok: member.is_wanted_by(target), is_active: member == Member::Primary }
+        Self {
+            is_ok: member.is_wanted_by(target),
+            is_active: matches!(member, Member::Primary | Member::StandbyLeader),
+        }
     }
 }
 

@@ -73,12 +73,13 @@ pub fn serve_health_port(arguments: impl Iterator<Item = OsString>) -> ExitCode 
 }
 
 async fn serve(port: HealthPortConfig, lease: LeaseReader, closed: PathBuf) -> io::Result<Infallible> {
-    let lease = Arc::new(lease);
+    let (lease, standby) = (Arc::new(lease), closed::standby_marker(&closed));
     // A read that a renewal has torn counts as no lease.
     let is_serving = move || (lease.is_valid() || lease.is_valid()) && !closed.exists();
     let answer = {
         let is_serving = is_serving.clone();
         move |target: &str| match (port.has_patroni_paths, is_serving()) {
+            (true, true) if standby.exists() => Answer::of_patroni(Member::StandbyLeader, target),
             (true, true) => Answer::of_patroni(Member::Primary, target),
             (true, false) => Answer::of_patroni(Member::Down, target),
             (false, is_active) => Answer::plain(is_active),

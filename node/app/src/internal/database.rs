@@ -6,7 +6,10 @@ use serde::Serialize;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, ResourceName, Revision, ServerName},
-    internal::replica_requests::{Rejection, ReplicaRequest},
+    internal::{
+        replica_requests::{Rejection, ReplicaRequest},
+        standby_cluster::StandbyCluster,
+    },
     registry::{Key, State, state::GroupState},
 };
 
@@ -16,6 +19,8 @@ use crate::{AppError, status::GroupStatus};
 #[serde(rename_all = "snake_case")]
 pub enum Role {
     Primary,
+    /// It has the group's role in a standby cluster.
+    Leader,
     Synchronous,
     Asynchronous,
     Disconnected,
@@ -30,9 +35,30 @@ pub struct Instance {
     pub timeline: Option<u32>,
     pub position: Option<String>,
     pub lag_bytes: Option<u64>,
+    /// In a standby cluster: when the outside primary made the last commit that this server has replayed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_commit_ms: Option<u64>,
     pub status: String,
     #[serde(skip)]
     pub is_running: bool,
+}
+
+impl Instance {
+    fn in_standby_cluster(self, cluster: &StandbyCluster) -> Self {
+        let report = cluster.reports.get(&self.server);
+        Self {
+            role: match self.role {
+                Role::Primary => Role::Leader,
+                _ if cluster.receives_wal(&self.server) => Role::Asynchronous,
+                _ => Role::Disconnected,
+            },
+            timeline: report.map(|report| report.timeline),
+            position: report.map(|report| report.position().lsn.to_string()),
+            lag_bytes: cluster.lag(&self.server).filter(|_| cluster.receives_wal(&self.server)),
+            last_commit_ms: report.and_then(|report| report.last_commit_ms),
+            ..self
+        }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -64,6 +90,7 @@ impl Database {
             groups.iter().find(|it| Some(&it.name) == group.as_ref() && it.state == GroupState::Online);
         let primary = promoting.and_then(|group| group.server.clone());
         let health = health.flatten().filter(|_| primary.is_some());
+        let standby_cluster = StandbyCluster::of(state, resource);
         let instances =
             groups.iter().filter(|it| configs.get(&it.name).is_some_and(is_instance)).filter_map(|group| {
                 let server = group.server.as_ref().or(configs.get(&group.name)?.servers.first())?.clone();
@@ -86,7 +113,8 @@ impl Database {
                 let timeline = position.and(record.as_ref().and_then(|record| record.timeline));
                 let detail =
                     group.resources.first().map(|it| it.detail.clone()).filter(|detail| !detail.is_empty());
-                Some(Instance {
+                let instance = Instance {
+                    last_commit_ms: None,
                     timeline: timeline.or(own.map(|end| end.timeline)),
                     position: position.or(own.map(|end| end.lsn)).map(|lsn| lsn.to_string()),
                     status: detail.unwrap_or_else(|| group.state.to_string()),
@@ -95,6 +123,10 @@ impl Database {
                     role,
                     has_every_commit,
                     lag_bytes,
+                };
+                Some(match &standby_cluster {
+                    Some(cluster) => instance.in_standby_cluster(cluster),
+                    None => instance,
                 })
             });
         let system_identifier =

@@ -2,7 +2,10 @@
 
 use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
-    internal::logical_slots,
+    internal::{
+        logical_slots,
+        standby_cluster::{StandbyCluster, ignoring_upstream},
+    },
     postgresql::health::Obstacle,
     registry::{State, postgresql::Database},
 };
@@ -16,7 +19,32 @@ pub(crate) const SLOT_LOST: &str = "TSK-1972";
 
 pub(crate) fn warnings(state: &State) -> impl Iterator<Item = String> {
     let logical = state.databases().flat_map(|(name, database)| logical_warnings(state, name, &database));
-    replication_warnings(state).chain(logical)
+    replication_warnings(state).chain(logical).chain(standby_cluster_warnings(state))
+}
+
+fn standby_cluster_warnings(state: &State) -> impl Iterator<Item = String> {
+    let cut_off = StandbyCluster::all(state).filter_map(|(name, cluster)| {
+        let running = state.roles(name.as_str()).0.into_iter();
+        let without_wal = running.filter(|server| !cluster.receives_wal(server));
+        let server = without_wal.min_by_key(|server| cluster.leader.as_ref() != Some(server))?;
+        Some(say!(
+            "TSK-1988: the standby cluster {name} receives no WAL on {server}; `tasuki postgresql status {name}` says why",
+            name,
+            server
+        ))
+    });
+    let ignores = |name: &ResourceName| match state.promoter(name.as_str()) {
+        Some(group) if state.roles(name.as_str()).1.is_empty() => say!(
+            "TSK-1988: {name} is not a standby cluster any more, and has no primary; `tasuki group start {group}` starts one",
+            name,
+            group
+        ),
+        _ => say!(
+            "TSK-1988: {name} has had a primary of its own, so it ignores `upstream`; remove that key",
+            name
+        ),
+    };
+    cut_off.chain(ignoring_upstream(state).map(ignores))
 }
 
 fn logical_warnings(state: &State, name: &ResourceName, database: &Database) -> Vec<String> {

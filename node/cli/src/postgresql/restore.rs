@@ -66,8 +66,12 @@ pub(super) async fn perform(
     let RestoreArgs { resource, server, to_time, to_lsn, to_name, timeline, accept_loss, force } = arguments;
     let target = to_time.map(Target::Time).or(to_lsn.map(Target::Lsn)).or(to_name.map(Target::Name));
     let (steps, server) = (Steps::begin(context, client, &resource).await?, ServerName::new(server));
-    // The check spares a database that serves. An instance with damaged data would not get as far as answering.
-    let can_check = steps.database().await?.on(&server)?.role != Role::Disconnected;
+    // The check spares a database that serves. An instance with damaged data would not answer, so the primary stands in.
+    let database = steps.database().await?;
+    let checker = match database.on(&server)?.role {
+        Role::Disconnected => database.with_role(Role::Primary).next(),
+        _ => Some(&server),
+    };
     if !read_state(client).await?.presence(&server).is_some_and(|presence| presence.up) {
         return Err(AppError::Invalid(format!("{server} is down; start it, or restore on another server")));
     }
@@ -77,8 +81,13 @@ pub(super) async fn perform(
     }
     let mut abandoned_timeline = None;
     let restore = async {
-        if can_check {
-            let checked = steps.perform(&server, Work::CheckRestore { target: target.clone() }).await;
+        if let Some(checker) = checker {
+            let checked = steps
+                .perform(
+                    checker,
+                    Work::CheckRestore { target: target.clone(), is_stand_in: *checker != server },
+                )
+                .await;
             checked.map_err(|error| with_remedy(error, UNFINISHED, UNCHANGED))?;
         }
         let because = format!("restore of {resource}");

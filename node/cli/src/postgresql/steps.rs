@@ -1,4 +1,4 @@
-//! The steps of which a restore and an upgrade consist. Each can be repeated, and returns when it has had its effect.
+//! The steps of a restore, an upgrade and a standby cluster's promotion. Each can be repeated, and returns when it has had its effect.
 
 use std::time::Duration;
 
@@ -25,6 +25,10 @@ use crate::Context;
 
 /// The code of a standby that has no room for a copy.
 const NO_ROOM: &str = "TSK-1974";
+/// The codes of a standby whose copy has failed or waits for the operator, and of a split brain.
+const CANNOT_JOIN: [&str; 2] = ["TSK-1965", "TSK-1967"];
+/// The agent has tried again by then.
+const JOIN_PATIENCE: Duration = Duration::from_secs(45);
 /// The codes of a primary that has no synchronous standby, and of one whose commits wait.
 const LACKS_STANDBY: [&str; 2] = ["TSK-1963", "TSK-1968"];
 /// A standby that streams becomes synchronous in this time, unless it lags or may not.
@@ -65,16 +69,16 @@ impl<'a> Steps<'a> {
             done = steps => Some(done),
             _ = tokio::signal::ctrl_c() => None,
         };
-        let withdrawn = self.withdraw().await;
+        let removed = self.remove_task().await;
         let Some(done) = done else {
             self.say(&format!("interrupted; {hint}"));
-            return withdrawn.map(|()| false);
+            return removed.map(|()| false);
         };
         done.map(|()| true)
     }
 
     /// Removes the task of this command, so that it is not carried out later.
-    async fn withdraw(&self) -> Result<(), AppError> {
+    async fn remove_task(&self) -> Result<(), AppError> {
         if let Some(server) = self.busy.lock().await.take() {
             self.set::<Task>(Some(&server), None).await?;
             self.set::<Outcome>(Some(&server), None).await?;
@@ -150,7 +154,7 @@ impl<'a> Steps<'a> {
     pub async fn join_standbys(&self) -> Result<(), AppError> {
         self.start_instances(None).await?;
         for server in self.database().await?.instances.into_iter().map(|instance| instance.server) {
-            let mut progress = Progress::begin(self.context);
+            let (mut progress, mut last_unblocked) = (Progress::begin(self.context), Instant::now());
             loop {
                 let database = self.database().await?;
                 let instance = database.on(&server)?;
@@ -158,7 +162,12 @@ impl<'a> Steps<'a> {
                     break;
                 }
                 progress.show(instance)?;
-                if instance.status.contains(NO_ROOM) {
+                // A copy that is under way has the same code, but its status has only one part.
+                let obstacle = instance.status.split_once("; ").map_or("", |(_, obstacle)| obstacle);
+                if !CANNOT_JOIN.iter().any(|code| obstacle.contains(code)) {
+                    last_unblocked = Instant::now();
+                }
+                if instance.status.contains(NO_ROOM) || last_unblocked.elapsed() >= JOIN_PATIENCE {
                     let why = &instance.status;
                     return Err(AppError::Failed(format!(
                         "the primary runs, but {server} cannot join it: {why}"
@@ -174,7 +183,7 @@ impl<'a> Steps<'a> {
         let is_settled = |instance: &Instance| match instance.role {
             Role::Primary => !LACKS_STANDBY.iter().any(|code| instance.status.contains(code)),
             Role::Synchronous => instance.status.starts_with("synchronous"),
-            Role::Asynchronous | Role::Disconnected => true,
+            Role::Leader | Role::Asynchronous | Role::Disconnected => true,
         };
         let began = Instant::now();
         while began.elapsed() < SETTLING_TIME && !self.database().await?.instances.iter().all(is_settled) {
@@ -213,7 +222,7 @@ impl<'a> Steps<'a> {
             }
             sleep(POLL_INTERVAL).await;
         };
-        self.withdraw().await?;
+        self.remove_task().await?;
         result.map_or(Ok(()), |why| Err(AppError::Failed(format!("on {server}, {why}"))))
     }
 

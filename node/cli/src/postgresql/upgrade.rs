@@ -8,7 +8,8 @@ use tasuki_core::{
     ids::{ResourceName, ServerName},
     internal::{
         logical_slots,
-        replica_tasks::{Attribute as _, Upgrade, UpgradeStep, Work},
+        major_upgrade::{Course, Refusal, Request, Upgrade, UpgradeStep},
+        replica_tasks::{Attribute as _, Work},
     },
     postgresql::Record,
 };
@@ -35,7 +36,10 @@ pub(super) struct UpgradeArgs {
     /// Return to the old version after an upgrade that has not finished
     #[arg(long, conflicts_with_all = ["bindir", "check"])]
     undo: bool,
-    /// Proceed although logical slots may be lost, and also stop the groups that depend on the database's group
+    /// Confirm that logical slots may be lost
+    #[arg(long, conflicts_with = "undo")]
+    accept_slot_loss: bool,
+    /// Also stop the groups that depend on the database's group; implies --accept-slot-loss
     #[arg(long)]
     force: bool,
 }
@@ -81,49 +85,46 @@ pub(super) async fn perform(
         "`tasuki postgresql upgrade {}` continues, and --undo returns to the old version",
         steps.resource
     );
-    match steps.finishes(&hint, decide(&steps, &arguments, &hint)).await? {
+    match steps.finishes(&hint, run(&steps, &arguments, &hint)).await? {
         true => show(context, &steps.database().await?),
         false => Ok(interrupted()),
     }
 }
 
-async fn decide(steps: &Steps<'_>, arguments: &UpgradeArgs, hint: &str) -> Result<(), AppError> {
+async fn run(steps: &Steps<'_>, arguments: &UpgradeArgs, hint: &str) -> Result<(), AppError> {
     let (situation, resource) = (Situation::read(steps).await?, steps.resource);
-    let refuse = |why: String| Err(AppError::Invalid(why));
-    let (mut under_way, mut bindir) = (situation.under_way.clone(), arguments.bindir.clone());
-    // While the old version serves again, nothing of the earlier attempt is left, and its checks are out of date.
-    let serves = steps.database().await?.with_role(Role::Primary).next().is_some() && !arguments.undo;
-    if let Some((earlier, _)) = under_way.take_if(|(_, step)| serves && *step == UpgradeStep::Convert) {
-        bindir.get_or_insert(earlier.to);
-    }
-    let (upgrade, step) = match (under_way, &bindir) {
-        (Some((_, UpgradeStep::Start)), _) if arguments.undo => {
-            return refuse(format!(
-                "the new version of {resource} has been promoted, so only a restore undoes the upgrade"
-            ));
-        }
-        (Some((upgrade, step)), _) if arguments.undo => {
-            return undo(steps, &upgrade, step, &situation.record.primary).await;
-        }
-        (Some((upgrade, _)), bindir)
-            if arguments.check || bindir.as_ref().is_some_and(|it| *it != upgrade.to) =>
-        {
-            return refuse(format!("an upgrade of {resource} to {} is under way; {hint}", upgrade.to));
-        }
-        (Some(under_way), _) => under_way,
-        (None, None) if arguments.undo => return refuse(format!("no upgrade of {resource} is under way")),
-        (None, None) => {
-            return refuse(format!("no upgrade of {resource} is under way; begin one with --bindir"));
-        }
-        (None, Some(bindir)) => {
-            let checked = check(steps, &situation, bindir, arguments.force).await;
+    let request = match arguments.bindir.as_deref() {
+        _ if arguments.undo => Request::Undo,
+        Some(bindir) if arguments.check => Request::Check { bindir },
+        bindir => Request::Upgrade { bindir },
+    };
+    let serves = steps.database().await?.with_role(Role::Primary).next().is_some();
+    let course = request.course(situation.under_way.clone(), serves).map_err(|refusal| {
+        AppError::Invalid(match refusal {
+            Refusal::NoneUnderWay if arguments.undo => format!("no upgrade of {resource} is under way"),
+            Refusal::NoneUnderWay => {
+                format!("no upgrade of {resource} is under way; begin one with --bindir")
+            }
+            Refusal::UnderWay(bindir) => format!("an upgrade of {resource} to {bindir} is under way; {hint}"),
+            Refusal::Promoted => {
+                format!(
+                    "the new version of {resource} has been promoted, so only a restore undoes the upgrade"
+                )
+            }
+        })
+    })?;
+    let (upgrade, step) = match course {
+        Course::Undo(upgrade, step) => return undo(steps, &upgrade, step, &situation.record.primary).await,
+        Course::Continue(upgrade, step) => (upgrade, step),
+        Course::Begin { bindir } => {
+            let checked =
+                check(steps, &situation, &bindir, arguments.force || arguments.accept_slot_loss).await;
             checked.map_err(|error| with_remedy(error, UNFINISHED, UNCHANGED))?;
             if arguments.check {
                 steps.say(&format!("{resource} can be upgraded"));
                 return Ok(());
             }
-            let upgrade =
-                Upgrade { origin: situation.record.origin, from: situation.bindir, to: bindir.clone() };
+            let upgrade = Upgrade { origin: situation.record.origin, from: situation.bindir, to: bindir };
             steps.set(None, Some(&upgrade)).await?;
             (upgrade, UpgradeStep::Convert)
         }
@@ -136,7 +137,12 @@ async fn decide(steps: &Steps<'_>, arguments: &UpgradeArgs, hint: &str) -> Resul
 }
 
 /// Changes nothing, and leaves the database serving.
-async fn check(steps: &Steps<'_>, situation: &Situation, bindir: &str, force: bool) -> Result<(), AppError> {
+async fn check(
+    steps: &Steps<'_>,
+    situation: &Situation,
+    bindir: &str,
+    accepts_slot_loss: bool,
+) -> Result<(), AppError> {
     let (database, resource) = (steps.database().await?, steps.resource);
     let (Some(primary), Some(_)) =
         (database.with_role(Role::Primary).next(), database.with_role(Role::Synchronous).next())
@@ -145,9 +151,9 @@ async fn check(steps: &Steps<'_>, situation: &Situation, bindir: &str, force: bo
             "{resource} needs a primary and a synchronous standby, which keeps the old version's data for an undo"
         )));
     };
-    if let Some(slot) = situation.logical_slot.as_ref().filter(|_| !force) {
+    if let Some(slot) = situation.logical_slot.as_ref().filter(|_| !accepts_slot_loss) {
         return Err(AppError::Invalid(format!(
-            "the upgrade may lose the logical slot {slot}; stop the writes, let its consumer catch up, and add --force"
+            "the upgrade may lose the logical slot {slot}; stop the writes, let its consumer catch up, and add --accept-slot-loss"
         )));
     }
     steps.say(&format!("checking {bindir} on every server"));

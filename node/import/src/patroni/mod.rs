@@ -100,8 +100,14 @@ pub(crate) fn convert(sources: &[Source], model: &mut Model) -> Result<(), Impor
     let mut members = sources.iter().map(Member::read).collect::<Result<Vec<_>, _>>()?;
     for entry in members.iter().flat_map(|member| &member.entries) {
         if let Some(key @ ("standby_cluster" | "citus")) = entry.path.first().map(String::as_str) {
-            let remedy = "import a cluster that has its own primary, and no coordinator";
-            return Err(ImportError::refused(entry.at.clone(), format!("`{key}` has no equivalent"), remedy));
+            let (message, remedy) = match key {
+                "citus" => ("`citus` has no equivalent", "import a cluster that has no coordinator"),
+                _ => (
+                    "`standby_cluster` is not imported, because a standby cluster takes new copies",
+                    "remove it for the import, and then set `upstream` and an empty `directory` in the resource",
+                ),
+            };
+            return Err(ImportError::refused(entry.at.clone(), message, remedy));
         }
     }
     let (mut servers, mut asynchronous, mut resources) = (Vec::new(), Vec::new(), Vec::new());

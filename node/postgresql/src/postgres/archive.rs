@@ -13,6 +13,7 @@ use tasuki_core::postgresql::wal::{History, Lsn, Position};
 use super::{
     InData, Postgres,
     process::{SKIPPED, is_placeholder},
+    timeline_switch::segment_name,
 };
 use crate::{
     Result, fail, files,
@@ -200,6 +201,27 @@ pub(super) fn try_fetch(parameters: &Parameters, name: &str) -> Result<()> {
     fetched
 }
 
+/// Whether the data has changes that the archive's newest timeline has left behind.
+pub(super) fn has_passed_archives_fork(parameters: &Parameters) -> Result<bool> {
+    let control = parameters.control(&parameters.data)?;
+    let newest = Archive::new(parameters)?.newest_history_after(control.last_checkpoint().timeline);
+    Ok(newest.is_some_and(|history| control.has_diverged_from(&history)))
+}
+
+/// Checks that a replica which has replayed the WAL up to `end` can get more from the archive.
+pub(crate) fn check_archive_continues(parameters: &Parameters, end: Position) -> Result<()> {
+    let size = parameters.control(&parameters.data)?.segment_bytes();
+    let last = segment_name(Position { lsn: Lsn(end.lsn.0.saturating_sub(1)), ..end }, size);
+    try_fetch(parameters, &last).or_else(|why| fail(format!("the archive does not return {last}: {why}")))?;
+    match Archive::new(parameters)?.newest_history_after(end.timeline).filter(|it| it.has_abandoned(end)) {
+        Some(newest) => fail(format!(
+            "the archive's timeline {} has abandoned WAL that this copy has",
+            newest.end.timeline
+        )),
+        None => Ok(()),
+    }
+}
+
 struct Archive<'a> {
     parameters: &'a Parameters,
     commands: BTreeMap<String, String>,
@@ -259,6 +281,15 @@ impl<'a> Archive<'a> {
             files::remove(&wal.join(format!("archive_status/{name}.ready")))?;
         }
         Ok(())
+    }
+
+    /// Searches as recovery does: up to the first timeline that has no history file. Placeholders do not count.
+    fn newest_history_after(&self, own: u32) -> Option<History> {
+        let fetch = |timeline| {
+            let text = self.history(timeline, &self.parameters.data.join(history_name(timeline)))?;
+            Some(History::new(Position { timeline, lsn: Lsn(0) }, &text))
+        };
+        (own.saturating_add(1)..=u32::MAX).map_while(fetch).filter(|history| !history.forks.is_empty()).last()
     }
 
     fn has_history(&self, timeline: u32) -> bool {

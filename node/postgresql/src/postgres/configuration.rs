@@ -19,7 +19,7 @@ use crate::{Error, Result, connection::first, files, peers::Peer, registry::Memb
 pub(super) const SETTINGS_FILE: &str = "tasuki.conf";
 pub(super) const MAIN_FILE: &str = "postgresql.conf";
 pub(super) const AUTO_FILE: &str = "postgresql.auto.conf";
-const CONNINFO: &str = "primary_conninfo";
+pub(super) const CONNINFO: &str = "primary_conninfo";
 /// A restart changes nothing that is on the command line, unless the files raise a limit further.
 const PENDING_RESTART: &str = "SELECT name FROM pg_settings running WHERE pending_restart AND (source <> 'command line'
     OR EXISTS (SELECT FROM pg_file_settings file WHERE file.name = running.name AND CASE
@@ -29,7 +29,7 @@ const HBA_MISTAKE: &str =
     "SELECT 'line ' || line_number || ': ' || error FROM pg_hba_file_rules WHERE type IS NULL LIMIT 1";
 
 impl Postgres<'_> {
-    fn auto_conf(&self) -> Result<String> {
+    pub(super) fn auto_conf(&self) -> Result<String> {
         Ok(files::read(&self.parameters.data.join(AUTO_FILE))?.unwrap_or_default())
     }
 
@@ -122,7 +122,7 @@ impl Postgres<'_> {
         let fallback = line("synchronous_standby_names", NOBODY);
         let head = "# Written by Tasuki from `parameters` in the cluster's file.\n";
         let kept = KeptWal::read(self.parameters)
-            .map(|kept| format!("wal_keep_size = '{}MB' # until every standby has caught up\n", kept.raised))
+            .map(|kept| format!("WAL_KEEP_SIZE = '{}MB' # until every standby has caught up\n", kept.raised))
             .unwrap_or_default();
         let mut has_changed =
             files::write(&file, &files::bytewise(&format!("{head}{fallback}{settings}\n{kept}")))?;
@@ -137,6 +137,12 @@ impl Postgres<'_> {
         Ok(())
     }
 
+    /// Before a start. The settings come first, because they may name another `hba_file`.
+    pub fn apply_configuration(&mut self, members: &Members) -> Result<()> {
+        self.apply_settings()?;
+        self.apply_access(members)
+    }
+
     /// Lets the agent, the other servers and the configured clients log in.
     pub fn apply_access(&mut self, members: &Members) -> Result<()> {
         let (parameters, mut access) = (self.parameters, Access::default());
@@ -148,10 +154,10 @@ impl Postgres<'_> {
             Some(file) => file,
             None => self.configured_or_running_value("hba_file")?.into(),
         };
-        let file = self.hba_file.insert(file);
-        if files::write(file, &access.apply(&files::read(file)?.unwrap_or_default()))? {
+        if files::write(&file, &access.apply(&files::read(&file)?.unwrap_or_default()))? {
             self.reload();
         }
+        self.hba_file = Some(file);
         Ok(())
     }
 

@@ -23,14 +23,20 @@ mod slots;
 mod space;
 mod timeline_switch;
 mod upgrade;
+mod upstream;
 
 use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::{
-    archive::archive_leftovers, evidence::Observation, replace::Method, restore::check_restore,
-    slots::create_logical_slots, space::review_kept_wal, upgrade::check_upgrade,
+    archive::{archive_leftovers, check_archive_continues},
+    evidence::Observation,
+    replace::Method,
+    restore::check_restore,
+    slots::create_logical_slots,
+    space::review_kept_wal,
+    upgrade::check_upgrade,
 };
 use crate::{
     Error, Result,
@@ -88,13 +94,7 @@ impl<'a> Postgres<'a> {
     }
 
     pub fn marker(&self, marker: Marker) -> PathBuf {
-        self.parameters.directory.join(match marker {
-            Marker::ForcePromotion => "force-promotion",
-            Marker::ForceRebuild => "force-rebuild",
-            Marker::Promoting => "promoting",
-            Marker::Rewinding => "rewinding",
-            Marker::Upgrading => "upgrading",
-        })
+        marker.path(self.parameters)
     }
 
     pub fn file(&self, file: InData) -> PathBuf {
@@ -119,14 +119,18 @@ impl<'a> Postgres<'a> {
 
     /// Whether its last start had the command line of this server's agent.
     fn has_own_options(&self) -> bool {
-        let options =
-            files::read(&self.parameters.data.join("postmaster.opts")).ok().flatten().unwrap_or_default();
+        let options = self.last_options();
         let name = format!("--cluster_name={}", self.parameters.server);
         self.parameters
             .locations()
             .iter()
             .chain([&name])
             .all(|option| options.contains(&format!("\"{option}\"")))
+    }
+
+    /// The command line of its last start.
+    fn last_options(&self) -> String {
+        files::read(&self.parameters.data.join("postmaster.opts")).ok().flatten().unwrap_or_default()
     }
 
     pub fn check_no_foreign_server(&self) -> Result<()> {
@@ -192,6 +196,18 @@ impl<'a> Postgres<'a> {
 /// The major version of a data directory; 0 if it has no database.
 fn version_of(data: &Path) -> Result<u32> {
     Ok(files::read(&data.join("PG_VERSION"))?.and_then(|text| text.trim().parse().ok()).unwrap_or(0))
+}
+
+impl Marker {
+    pub fn path(self, parameters: &Parameters) -> PathBuf {
+        parameters.directory.join(match self {
+            Self::ForcePromotion => "force-promotion",
+            Self::ForceRebuild => "force-rebuild",
+            Self::Promoting => "promoting",
+            Self::Rewinding => "rewinding",
+            Self::Upgrading => "upgrading",
+        })
+    }
 }
 
 impl InData {

@@ -19,7 +19,7 @@ use tasuki_core::postgresql::{
     wal::{Lsn, Position},
 };
 
-use super::{InData, Marker, Postgres, log::fatal_error};
+use super::{InData, Marker, Postgres, archive::has_passed_archives_fork, log::fatal_error};
 use crate::{Error, Result, connection::first, fail, files, programs::run, runtime::Started, until};
 
 const LAUNCH_TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,6 +118,10 @@ impl Postgres<'_> {
         self.complete_timeline_switch()?;
         let parameters = self.parameters;
         let mut settings = self.installation()?.overrides(purpose);
+        // Recovery would aim at the archive's newest timeline, and refuse to start.
+        if purpose == Purpose::StandbyCluster && has_passed_archives_fork(parameters)? {
+            settings.insert("restore_command", String::new());
+        }
         settings.insert("port", parameters.port.to_string());
         settings.insert("unix_socket_directories", parameters.socket_directory.display().to_string());
         settings.insert("cluster_name", parameters.server.to_string());

@@ -53,7 +53,12 @@ impl Postgres<'_> {
             "--auth-host=scram-sha-256",
         ]);
         run(initdb.args(&parameters.initdb_options))?;
-        let file = new.join("postgresql.conf");
+        self.append_defaults(&new)?;
+        self.install(&new)
+    }
+
+    pub(super) fn append_defaults(&self, new: &Path) -> Result<()> {
+        let (parameters, file) = (self.parameters, new.join("postgresql.conf"));
         let log = if parameters.data.parent() == Some(&parameters.directory) {
             "../log".into()
         } else {
@@ -61,51 +66,55 @@ impl Postgres<'_> {
         };
         let (text, senders) = (files::read(&file)?.unwrap_or_default(), (2 * parameters.servers + 4).max(10));
         let own = format!("log_directory = '{}'\nmax_wal_senders = {senders}\n", log.display());
-        files::write(&file, &format!("{text}{DEFAULTS}{own}"))?;
-        self.install(&new)
+        Ok(files::write(&file, &format!("{text}{DEFAULTS}{own}")).map(drop)?)
     }
 
     /// Leaves PostgreSQL stopped. The old data stays in use until the copy is complete.
     pub fn rebuild(&mut self, primary: &Peer, method: Method) -> Result<()> {
-        let (parameters, new) = (self.parameters, self.staging()?);
-        if method == Method::Command {
-            fs::create_dir(&new).map_err(at(&new))?;
-            let mut shell = parameters.command("/bin/sh");
-            run(shell.args(["-c", &parameters.create_standby]).env("PGDATA", &new))?;
-            let control = parameters.control(&new)?;
-            if control.system() != primary.replica.system {
-                return fail("create_standby has restored another database");
-            }
-            // It would not start, so it could not be rewound either.
-            if control.has_diverged_from(&primary.upstream.history) {
-                return fail("its backup has WAL that the primary lacks");
-            }
-            files::write(&new.join(InData::FromBackup.name()), "")?;
-            files::write(
-                &new.join(InData::Origin.name()),
-                primary.replica.origin.as_deref().unwrap_or_default(),
-            )?;
-            // They may describe the history before a forced promotion.
-            for file in [InData::Acknowledged, InData::AcknowledgedIn] {
-                files::remove(&new.join(file.name()))?;
-            }
-            return self.replace_with(&new, primary);
+        if method == Method::BaseBackup {
+            return self.replace_with(&self.base_backup(primary)?, primary);
         }
+        let new = self.run_create_standby(Some(primary))?;
+        files::write(
+            &new.join(InData::Origin.name()),
+            primary.replica.origin.as_deref().unwrap_or_default(),
+        )?;
+        // They may describe the history before a forced promotion.
+        for file in [InData::Acknowledged, InData::AcknowledgedIn] {
+            files::remove(&new.join(file.name()))?;
+        }
+        self.replace_with(&new, primary)
+    }
+
+    /// Returns the directory with the result, which can follow `source`.
+    pub(super) fn run_create_standby(&self, source: Option<&Peer>) -> Result<PathBuf> {
+        let (parameters, new) = (self.parameters, self.staging()?);
+        fs::create_dir(&new).map_err(at(&new))?;
+        run(parameters.command("/bin/sh").args(["-c", &parameters.create_standby]).env("PGDATA", &new))?;
+        let control = parameters.control(&new)?;
+        if source.is_some_and(|source| control.system() != source.replica.system) {
+            return fail("create_standby has restored another database");
+        }
+        // It would not start, so it could not be rewound either.
+        if source.is_some_and(|source| control.has_diverged_from(&source.upstream.history)) {
+            return fail("its backup has WAL that the primary lacks");
+        }
+        files::write(&new.join(InData::FromBackup.name()), "")?;
+        Ok(new)
+    }
+
+    /// Returns the directory with the result.
+    pub(super) fn base_backup(&self, primary: &Peer) -> Result<PathBuf> {
+        let (parameters, new) = (self.parameters, self.staging()?);
         let mut backup = parameters.program("pg_basebackup");
-        backup.args([
-            "-w",
-            "--checkpoint=fast",
-            "--no-manifest",
-            "-d",
-            &parameters.conninfo(primary.address),
-        ]);
+        backup.args(["-w", "--checkpoint=fast", "--no-manifest", "-d", &primary.conninfo()]);
         for location in primary.tablespaces.values() {
             files::remove_tree(&location.join(NEW_TABLESPACE))?;
             let location = location.display().to_string().replace('=', "\\=");
             backup.arg(format!("--tablespace-mapping={location}={location}/{NEW_TABLESPACE}"));
         }
         run(backup.arg("-D").arg(&new))?;
-        self.replace_with(&new, primary)
+        Ok(new)
     }
 
     /// The old data has confirmed commits that the copy lacks (R54). So it gives way only while the primary still has
@@ -130,6 +139,17 @@ impl Postgres<'_> {
     /// Keeps the WAL from `fork` to `end`, and the operator's files, which `pg_rewind` replaces too. Leaves PostgreSQL
     /// stopped.
     pub fn rewind(&mut self, primary: &Peer, fork: Position, end: Lsn) -> Result<()> {
+        self.rewind_and(primary, fork, end, |_, data| remove_state_of_source(data))
+    }
+
+    /// `correct` gets the data directory before that counts as consistent again.
+    pub(super) fn rewind_and(
+        &mut self,
+        primary: &Peer,
+        fork: Position,
+        end: Lsn,
+        correct: impl FnOnce(&Self, &Path) -> Result<()>,
+    ) -> Result<()> {
         self.stop_for_restart()?;
         let (parameters, kept) = (self.parameters, self.kept("rewound")?);
         let (data, wal) = (&parameters.data, parameters.data.join("pg_wal"));
@@ -145,7 +165,7 @@ impl Postgres<'_> {
         }
 
         let mut rewind = parameters.program("pg_rewind");
-        rewind.arg("-D").arg(data).arg("--source-server").arg(parameters.conninfo(primary.address));
+        rewind.arg("-D").arg(data).arg("--source-server").arg(primary.conninfo());
         let is_inside = parameters.config_directory == *data;
         if (is_inside || self.version()? >= 15) && !parameters.configured_value("restore_command")?.is_empty()
         {
@@ -165,7 +185,7 @@ impl Postgres<'_> {
         if !data.join("backup_label").exists() {
             return fail("pg_rewind found nothing to rewind");
         }
-        remove_state_of_source(&self.parameters.data)?;
+        correct(self, data)?;
         files::write(&self.file(InData::StandbySignal), "")?;
         Ok(files::remove(&self.marker(Marker::Rewinding))?)
     }
@@ -212,14 +232,14 @@ impl Postgres<'_> {
         self.stop_for_restart()?;
         // A former primary may have the only copy of some WAL that an archive still needs.
         self.set_aside_unarchived()?;
-        let (data, prefix) = (&self.parameters.data, format!("PG_{}_", self.version()?));
+        let data = &self.parameters.data;
+        // Without a control file, nothing proves which directory of a tablespace is its own.
+        let own = self.parameters.control(data).ok().zip(self.version().ok());
+        let own = own.map(|(control, version)| control.tablespace_directory(version));
         files::write(&self.marker(Marker::Rewinding), "")?;
-        for tablespace in
-            files::names(&data.join("pg_tblspc")).into_iter().map(|id| data.join("pg_tblspc").join(id))
-        {
-            for name in files::names(&tablespace).into_iter().filter(|name| name.starts_with(&prefix)) {
-                files::remove_tree(&tablespace.join(name))?;
-            }
+        let links = data.join("pg_tblspc");
+        for (id, own) in files::names(&links).iter().filter_map(|id| Some((id, own.as_ref()?))) {
+            files::remove_tree(&links.join(id).join(own))?;
         }
         let wal = data.join("pg_wal");
         for name in files::names(&wal).into_iter().filter(|name| Position::of_segment(name, 0).is_some()) {

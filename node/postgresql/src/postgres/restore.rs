@@ -5,10 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tasuki_core::{internal::replica_tasks::Target, postgresql::settings::line};
+use tasuki_core::{internal::replica_tasks::Target, postgresql::settings::with_values};
 
 use super::{
     InData, Postgres, archive::try_fetch, configuration::AUTO_FILE, replace::remove_state_of_source,
+    space::check_room_for_backup,
 };
 use crate::{
     Result, fail,
@@ -18,29 +19,41 @@ use crate::{
 };
 
 const RESTORE_COMMAND: &str = "restore_command";
+const NO_RESTORE_COMMAND: &str =
+    "there is no restore_command with which to read the archive; set it in `parameters`";
 
-/// Finds what would make a restore fail, as far as that is possible without the backup.
-pub(crate) fn check_restore(parameters: &Parameters, target: Option<&Target>) -> Result<()> {
+/// Finds what would make a restore fail, as far as that is possible without the backup. The database still serves, so
+/// its present settings and size stand in for the backup's.
+pub(crate) fn check_restore(
+    parameters: &Parameters,
+    target: Option<&Target>,
+    is_stand_in: bool,
+) -> Result<()> {
+    check_request(parameters, target)?;
+    if parameters.configured_value(RESTORE_COMMAND).is_ok_and(|command| command.is_empty()) {
+        return fail(format!("{NO_RESTORE_COMMAND}, or stop the group first if the backup brings its own"));
+    }
+    if is_stand_in { Ok(()) } else { check_room_for_backup(parameters) }
+}
+
+fn check_request(parameters: &Parameters, target: Option<&Target>) -> Result<()> {
     if parameters.restore_backup.is_empty() {
         return fail("the resource has neither restore_backup nor create_standby");
     }
-    let links = parameters.data.join("pg_tblspc");
-    if files::names(&links).iter().any(|id| links.join(id).is_symlink()) {
+    if parameters.has_tablespaces() {
         return fail("the backup would overwrite the tablespaces of the present data; restore it by hand");
     }
     let Some((kind, value)) = target.map(Target::kind_and_value) else { return Ok(()) };
     if value.is_empty() || value.contains(char::is_control) {
         return fail("the target must be one line of text");
     }
-    let mut postgres = parameters.program("postgres");
-    postgres.args(["-C", "server_version_num", "-D", "/", "--config_file=/dev/null"]);
-    run(postgres.arg(format!("--recovery_target_{kind}={value}"))).map(drop)
+    parameters.try_settings([format!("recovery_target_{kind}={value}")]).map(drop)
 }
 
 impl Postgres<'_> {
     /// Restores the backup beside the data, ready for its recovery. Returns its directory.
     pub fn fetch_backup(&self, target: Option<&Target>, timeline: Option<u32>) -> Result<PathBuf> {
-        check_restore(self.parameters, target)?;
+        check_request(self.parameters, target)?;
         let new = self.staging()?;
         fs::create_dir(&new).map_err(at(&new))?;
         if let Err(error) = self.fill(&new, target, timeline).and_then(|()| self.check_archive(&new, target))
@@ -58,25 +71,12 @@ impl Postgres<'_> {
         shell.args(["-c", &parameters.restore_backup]).env("PGDATA", new);
         run(shell.env("TASUKI_TARGET_TYPE", kind).env("TASUKI_TARGET", value))
             .or_else(|why| fail(format!("the restore command has failed: {why}")))?;
-        let (found, own) = (super::version_of(new)?, parameters.major_version()?);
-        if found == 0 {
-            return fail("the restore command has left no database in $PGDATA");
-        }
-        if found != own {
-            return fail(format!("the backup is from PostgreSQL {found}, but bindir has version {own}"));
-        }
-        // The backup may have the target of an earlier restore. A backup tool may have written a `restore_command` for
-        // this temporary directory, so the cluster's own wins.
-        let name_of = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
-        let has_command = parameters.settings.lines().any(|line| name_of(line) == RESTORE_COMMAND);
-        let is_replaced =
-            |name: String| name.starts_with("recovery_target") || has_command && name == RESTORE_COMMAND;
-        let file = new.join(AUTO_FILE);
-        let text = files::read(&file)?.unwrap_or_default();
-        let kept = text.lines().filter(|line| !is_replaced(name_of(line))).map(|line| format!("{line}\n"));
-        let added = target.map(|_| files::bytewise(&line(&format!("recovery_target_{kind}"), value)));
-        let timeline = timeline.map(|timeline| line("recovery_target_timeline", &timeline.to_string()));
-        files::write(&file, &kept.chain(added).chain(timeline).collect::<String>())?;
+        self.check_version_of(new)?;
+        let (setting, timeline) = (format!("recovery_target_{kind}"), timeline.map(|it| it.to_string()));
+        let value = files::bytewise(value);
+        let target = target.map(|_| (setting.as_str(), value.as_str()));
+        let timeline = timeline.as_deref().map(|timeline| ("recovery_target_timeline", timeline));
+        self.forget_restore_settings(new, &Vec::from_iter(target.into_iter().chain(timeline)))?;
         remove_state_of_source(new)?;
         // The backup still has these commits. With the note, an abandoned restore would count as a split brain.
         for file in [InData::Acknowledged, InData::AcknowledgedIn] {
@@ -87,14 +87,35 @@ impl Postgres<'_> {
         run(parameters.command("sync").arg("-f").arg(new)).map(drop)
     }
 
+    pub(super) fn check_version_of(&self, backup: &Path) -> Result<()> {
+        match (super::version_of(backup)?, self.parameters.major_version()?) {
+            (0, _) => fail("the restore command has left no database in $PGDATA"),
+            (found, own) if found != own => {
+                fail(format!("the backup is from PostgreSQL {found}, but bindir has version {own}"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the target of an earlier restore, which a backup may have, with `target`. A backup tool may have written a
+    /// `restore_command` for this temporary directory, so the cluster's own wins.
+    pub(super) fn forget_restore_settings(&self, backup: &Path, target: &[(&str, &str)]) -> Result<()> {
+        let name_of = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
+        let has_command = self.parameters.settings.lines().any(|line| name_of(line) == RESTORE_COMMAND);
+        let is_outdated =
+            |name: String| name.starts_with("recovery_target") || has_command && name == RESTORE_COMMAND;
+        let file = backup.join(AUTO_FILE);
+        let text = files::read(&file)?.unwrap_or_default();
+        let kept: Vec<&str> = text.lines().filter(|line| !is_outdated(name_of(line))).collect();
+        Ok(files::write(&file, &with_values(&kept.join("\n"), target)).map(drop)?)
+    }
+
     /// A recovery without a target cannot tell the end of the archive from an archive that it cannot read.
     fn check_archive(&self, new: &Path, target: Option<&Target>) -> Result<()> {
         let restored = self.parameters.with_data(new.to_owned());
         Postgres::new(&restored, self.runtime).apply_settings()?;
         if restored.configured_value(RESTORE_COMMAND)?.is_empty() {
-            return fail(
-                "there is no restore_command with which to read the archive; set it in `parameters`",
-            );
+            return fail(NO_RESTORE_COMMAND);
         }
         let label = files::read(&new.join("backup_label"))?.unwrap_or_default();
         let first_segment = label.split_once("(file ").and_then(|(_, rest)| rest.split_once(')'));

@@ -7,11 +7,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tasuki_core::internal::wal_retention::{Budget, Usage};
+use tasuki_core::internal::{room_for_copy::Usage, wal_retention::Budget};
 
 use super::Postgres;
 use crate::{
-    Result, fail,
+    Result,
+    connection::{Connection, first, json},
+    fail,
     files::{self, at},
     parameters::Parameters,
     peers::{self, Peer},
@@ -19,11 +21,18 @@ use crate::{
 
 const MB: u64 = 1 << 20;
 
-/// The raised `wal_keep_size` and the operator's own, in MB. The raised one hides the other from `postgres -C`.
+/// The operator's `wal_keep_size` and `max_wal_size`, in bytes. The agent writes its own line in capitals, to tell it
+/// apart. Unlike `postgres -C`, this also works while the files have a mistake.
+const WAL_SIZES: &str = "SELECT json_build_array(coalesce((
+        SELECT pg_size_bytes(setting || CASE WHEN setting ~ '^[0-9]+$' THEN 'MB' ELSE '' END) FROM pg_file_settings
+        WHERE lower(name) = 'wal_keep_size' AND setting ~ '^[0-9]+ *([kMGT]B)?$'
+            AND NOT (sourcefile LIKE '%/tasuki.conf' AND name = 'WAL_KEEP_SIZE')
+        ORDER BY seqno DESC LIMIT 1), 0), pg_size_bytes(current_setting('max_wal_size')))";
+
+/// The raised `wal_keep_size`, in MB.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct KeptWal {
     pub raised: u64,
-    configured: u64,
 }
 
 impl KeptWal {
@@ -34,37 +43,38 @@ impl KeptWal {
 
     pub fn read(parameters: &Parameters) -> Option<Self> {
         let text = files::read(&Self::file(parameters)).ok()??;
-        let (raised, configured) = text.split_once(' ')?;
-        Some(Self { raised: raised.parse().ok()?, configured: configured.parse().ok()? })
+        Some(Self { raised: text.split(' ').next()?.parse().ok()? })
     }
 }
 
-/// Decides how much WAL is kept for a standby that lacks `needed` bytes. Returns whether that has changed.
-pub(crate) fn review_kept_wal(parameters: &Parameters, needed: Option<u64>) -> Result<bool> {
-    let (file, current) = (KeptWal::file(parameters), KeptWal::read(parameters));
+/// Decides how much WAL is kept for a standby that lacks `needed` bytes. Returns the raised value before and after.
+pub(crate) fn review_kept_wal(
+    parameters: &Parameters,
+    needed: Option<u64>,
+) -> Result<(Option<u64>, Option<u64>)> {
+    let (file, current) = (KeptWal::file(parameters), KeptWal::read(parameters).map(|kept| kept.raised));
     if let Some(needed) = needed {
-        let settings =
-            parameters.configured(&["wal_keep_size", "max_wal_size", "archive_mode", "restore_command"])?;
-        let megabytes = |name: &str| settings[name].parse::<u64>().unwrap_or(0);
-        let configured = match (current, megabytes("wal_keep_size")) {
-            (Some(current), _) => current.configured,
-            (None, configured) => configured,
-        };
+        let (configured, max_wal_size) =
+            json(first(&Connection::open(parameters, false)?.query(WAL_SIZES)?))?;
+        let archive = parameters.configured(&["archive_mode", "restore_command"]);
         let wal = parameters.data.join("pg_wal");
         let budget = Budget {
             room: free_bytes(&wal)? + usage(&wal).allocated,
-            max_wal_size: megabytes("max_wal_size") * MB,
-            configured: configured * MB,
-            has_archive: settings["archive_mode"] != "off" && !settings["restore_command"].is_empty(),
+            max_wal_size,
+            configured,
+            has_archive: archive
+                .is_ok_and(|it| it["archive_mode"] != "off" && !it["restore_command"].is_empty()),
         };
-        if let Some(kept) = budget.keep(needed, current.map(|current| current.raised * MB)) {
+        if let Some(kept) = budget.keep(needed, current.map(|raised| raised * MB)) {
             // PostgreSQL's greatest value.
             let raised = (kept / MB).min(i32::MAX.unsigned_abs().into());
-            return Ok(files::write(&file, &format!("{raised} {configured}"))?);
+            // Only earlier versions read the second number.
+            files::write(&file, &format!("{raised} {}", configured / MB))?;
+            return Ok((current, Some(raised)));
         }
     }
     files::remove(&file)?;
-    Ok(current.is_some())
+    Ok((current, None))
 }
 
 impl Postgres<'_> {
@@ -79,15 +89,15 @@ impl Postgres<'_> {
         // An interrupted copy takes room too.
         self.staging()?;
         let mut by_device: BTreeMap<u64, (&Path, u64)> = BTreeMap::new();
-        for (tablespace, bytes) in peers::sizes(self.parameters, primary).unwrap_or_default() {
+        for (tablespace, bytes) in peers::sizes(primary).unwrap_or_default() {
             let location = primary.tablespaces.get(&tablespace).unwrap_or(directory);
             if let Ok(found) = fs::metadata(location) {
-                by_device.entry(found.dev()).or_insert((location, 0)).1 += old.space_for(bytes);
+                by_device.entry(found.dev()).or_insert((location, 0)).1 += bytes;
             }
         }
-        for (location, needed) in by_device.into_values() {
+        for (location, bytes) in by_device.into_values() {
             let free = free_bytes(location)?;
-            if free < needed {
+            if let Some(needed) = old.needs_more_than(free, bytes) {
                 return fail(format!(
                     "a new copy needs {} MB in {}, but only {} MB are free; make room, or delete the old data with \
                      `tasuki postgresql rebuild {resource} --server {server} --discard` (TSK-1974)",
@@ -99,6 +109,19 @@ impl Postgres<'_> {
         }
         Ok(())
     }
+}
+
+/// The backup is restored beside the present data, and is expected to be as large.
+pub(super) fn check_room_for_backup(Parameters { data, directory, .. }: &Parameters) -> Result<()> {
+    let (present, free) = (usage(&data.join("base")), free_bytes(directory)?);
+    let Some(needed) = present.needs_more_than(free, present.length) else { return Ok(()) };
+    fail(format!(
+        "a backup of the present size needs {} MB in {}, but only {} MB are free; make room, or stop the group first \
+         if the backup is smaller",
+        needed.div_ceil(MB),
+        directory.display(),
+        free / MB,
+    ))
 }
 
 /// Without the blocks that are reserved for root.

@@ -41,9 +41,8 @@ impl Postgres<'_> {
         Ok(())
     }
 
-    fn segment(&self, timeline: u32, Lsn(lsn): Lsn, size: u64) -> PathBuf {
-        let (high, low) = (lsn >> 32, (lsn & 0xFFFF_FFFF) / size);
-        self.parameters.data.join(format!("pg_wal/{timeline:08X}{high:08X}{low:08X}"))
+    fn segment(&self, timeline: u32, lsn: Lsn, size: u64) -> PathBuf {
+        self.parameters.data.join("pg_wal").join(segment_name(Position { timeline, lsn }, size))
     }
 
     /// Whether every record of a segment is valid up to `end`.
@@ -51,6 +50,11 @@ impl Postgres<'_> {
         run(self.parameters.program("pg_waldump").args(["--quiet", "--end", &end.to_string()]).arg(segment))
             .is_ok()
     }
+}
+
+/// The name of the segment that contains a position.
+pub(super) fn segment_name(Position { timeline, lsn: Lsn(lsn) }: Position, size: u64) -> String {
+    format!("{timeline:08X}{:08X}{:08X}", lsn >> 32, (lsn & 0xFFFF_FFFF) / size)
 }
 
 fn prefix(file: &Path, length: usize) -> Option<Vec<u8>> {

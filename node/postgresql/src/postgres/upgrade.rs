@@ -37,7 +37,9 @@ const STATE_FILES: &str = "PG_VERSION backup_label backup_label.old backup_manif
 /// Runs `pg_upgrade --check` against the running server.
 pub(crate) fn check_upgrade(parameters: &Parameters, bindir: &str) -> Result<()> {
     let conversion = Conversion::new(parameters, bindir)?;
-    let result = conversion.create().and_then(|()| conversion.run("--check", Vec::new()));
+    // `pg_upgrade` tries to start the old server, which succeeds if that has just crashed. An unknown setting prevents it.
+    let no_start = vec!["--a_check_must_not_start_the_server=on".to_owned()];
+    let result = conversion.create().and_then(|()| conversion.run("--check", no_start));
     remove_new_data(parameters)?;
     result
 }
@@ -52,7 +54,9 @@ impl Postgres<'_> {
     pub fn upgrade(&mut self, bindir: &str, term: u64) -> Result<()> {
         let (parameters, conversion) = (self.parameters, Conversion::new(self.parameters, bindir)?);
         self.stop_for_restart()?;
-        conversion.create()?;
+        if let Err(error) = conversion.create() {
+            return remove_new_data(parameters).and(Err(error));
+        }
         // The settings of a primary, so that the WAL stays fit for its standbys if the upgrade is undone.
         let settings = self.installation()?.overrides(Purpose::Promotion);
         let mut options: Vec<_> = settings.iter().map(|(name, value)| format!("--{name}={value}")).collect();
@@ -113,12 +117,13 @@ impl Postgres<'_> {
         Ok((1..self.parameters.major_version()?).contains(&self.version()?))
     }
 
-    /// Whether the data is an installed upgrade that has never accepted a commit, and `bindir` is the old one again.
-    pub fn has_unpromoted_upgrade(&self, record: &Record) -> Result<bool> {
-        let origin = files::read(&self.file(InData::Origin))?;
-        Ok(record.primary == self.parameters.server
-            && origin.as_ref() != Some(&record.origin)
-            && self.version()? > self.parameters.major_version()?)
+    pub fn has_later_version(&self) -> Result<bool> {
+        Ok(self.version()? > self.parameters.major_version()?)
+    }
+
+    /// Whether the result of `pg_upgrade` is for the version of these programs.
+    pub fn is_upgraded_for(&self, bindir: &str) -> Result<bool> {
+        Ok(version_of(&new_data(self.parameters))? == Conversion::new(self.parameters, bindir)?.version)
     }
 }
 
@@ -194,8 +199,10 @@ impl<'a> Conversion<'a> {
             _ => initdb.arg("--data-checksums"),
         };
         run(&mut initdb)?;
-        let catalog = new.control(&new.data)?.text("Catalog version number").to_owned();
-        files::write(&work.join(TABLESPACE_DIRECTORY), &format!("PG_{}_{catalog}", self.version))?;
+        files::write(
+            &work.join(TABLESPACE_DIRECTORY),
+            &new.control(&new.data)?.tablespace_directory(self.version),
+        )?;
         let is_state = |name: &str| {
             let mut known = DATABASE_DIRECTORIES.split_whitespace().chain(STATE_FILES.split_whitespace());
             known.any(|known| known == name) || name.starts_with("tasuki.") && name != "tasuki.conf"

@@ -5,7 +5,10 @@ use std::time::Duration;
 use tasuki_core::internal::wal_retention::Stragglers;
 
 use super::{Background, Instance, SLOW_INTERVAL};
-use crate::{Result, Stopwatch, postgres::review_kept_wal};
+use crate::{
+    Result, Stopwatch,
+    postgres::{Postgres, review_kept_wal},
+};
 
 /// Every standby is absent for a moment after a promotion.
 const GRACE: Duration = Duration::from_secs(1);
@@ -16,15 +19,20 @@ pub(super) struct WalKeeper {
     straggling: Stopwatch,
     /// Whether the last review was for a straggler. An earlier supervisor may have had one.
     had_straggler: Option<bool>,
-    /// It may wait for the disk.
-    review: Background<Result<()>>,
+    /// It may wait for the disk, and returns whether the amount has fallen.
+    review: Background<Result<bool>>,
 }
 
 impl WalKeeper {
     /// Changes nothing while there is no primary to say who is absent.
-    pub fn round(&mut self, instance: &Instance<'_>) {
-        if let Some(Err(_)) = self.review.take() {
-            self.had_straggler = None;
+    pub fn round(&mut self, instance: &mut Instance<'_>) {
+        // A misspelt line must not keep a high limit in effect while the disk fills.
+        let apply =
+            |postgres: &mut Postgres<'_>| postgres.apply_settings().and_then(|()| postgres.reload_again());
+        match self.review.take() {
+            Some(Ok(true)) if instance.postgres.has_data() => drop(apply(&mut instance.postgres)),
+            Some(Err(_)) => self.had_straggler = None,
+            _ => {}
         }
         let (snapshot, parameters) = (&instance.snapshot, instance.parameters);
         let Some(record) = snapshot.record() else { return };
@@ -38,9 +46,9 @@ impl WalKeeper {
         let (parameters, waker) = (parameters.clone(), instance.waker.clone());
         let review = move || {
             // The next round writes the setting.
-            let has_changed = review_kept_wal(&parameters, needed)?;
-            let _is_awake_already = has_changed.then(|| waker.try_send(()));
-            Ok(())
+            let (before, after) = review_kept_wal(&parameters, needed)?;
+            let _is_awake_already = (before != after).then(|| waker.try_send(()));
+            Ok(after < before)
         };
         let pause = if needed.is_some() { SLOW_INTERVAL } else { GRACE };
         if is_due && self.review.is_ready() {

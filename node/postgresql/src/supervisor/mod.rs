@@ -5,12 +5,15 @@
 //! to the database's disk only on another thread, so it can still report a disk that hangs.
 
 mod commits;
+mod copies;
 mod kept_wal;
 mod logical_slots;
 mod preferences;
 mod primary;
 mod standby;
+mod standby_cluster;
 mod tasks;
+mod upstream;
 
 use std::{
     sync::{
@@ -22,9 +25,12 @@ use std::{
 };
 
 use tasuki_agents::answer_probes;
-use tasuki_core::postgresql::{Record, Replica, promotion::FORBIDDEN_SCORE, record::Request, wal::Position};
+use tasuki_core::{
+    internal::standby_cluster::{Report, is_copy},
+    postgresql::{Record, Replica, promotion::FORBIDDEN_SCORE, record::Request, wal::Position},
+};
 
-use self::{kept_wal::WalKeeper, primary::Primary, standby::Follower, tasks::Tasks};
+use self::{kept_wal::WalKeeper, primary::Primary, standby::Follower, standby_cluster::Member, tasks::Tasks};
 use crate::{
     Error, Result,
     connection::{QUERY_TIMEOUT, ping},
@@ -88,6 +94,7 @@ pub(crate) fn run(parameters: &Parameters, runtime: &Runtime, environment: &Envi
             instance,
             primary: None,
             follower: Follower::default(),
+            member: Member::default(),
             tasks: Tasks::default(),
             wal: WalKeeper::default(),
             refresh: Timer::default(),
@@ -185,6 +192,8 @@ struct Supervisor<'a> {
     instance: Instance<'a>,
     primary: Option<Primary>,
     follower: Follower,
+    /// For a standby cluster.
+    member: Member,
     tasks: Tasks,
     wal: WalKeeper,
     refresh: Timer,
@@ -281,8 +290,20 @@ impl Supervisor<'_> {
         }
         self.wal.round(instance);
         let record = instance.snapshot.record().cloned();
+        let is_primary = is_running && instance.postgres.is_primary();
+        if record.is_none() && !is_primary {
+            let replica = instance.postgres.identity()?;
+            if instance.snapshot.is_standby_cluster(instance.parameters, &replica) {
+                return Ok(self.member.round(instance)? + &instance.remarks());
+            }
+        }
+        // If it still had the role, that fails now, and its restart is a real promotion.
+        if instance.runtime.is_leading() {
+            instance.runtime.set_leading(false)?;
+        }
+        instance.set_report(None)?;
         let status = match record {
-            _ if !(is_running && instance.postgres.is_primary()) => {
+            _ if !is_primary => {
                 self.primary = None;
                 self.follower.round(instance, record.as_ref())?
             }
@@ -348,9 +369,9 @@ impl Instance<'_> {
             self.registry.delete_requests(std::slice::from_ref(&self.parameters.server))?;
         }
         self.postgres.review_permission(&self.snapshot)?;
-        let is_own =
-            |record: &Record| self.postgres.identity().is_ok_and(|replica| replica.belongs_to(record));
-        if self.postgres.postmaster().is_some() && self.snapshot.record().is_some_and(is_own) {
+        let record = self.snapshot.record();
+        let is_own = |replica: Replica| record.map_or(is_copy(&replica), |record| replica.belongs_to(record));
+        if self.postgres.postmaster().is_some() && self.postgres.identity().is_ok_and(is_own) {
             // A mistake in the configuration files must not keep the primary from releasing a lost standby.
             let _reported_at_its_next_start =
                 (self.postgres.apply_settings(), self.postgres.apply_access(&self.members));
@@ -372,6 +393,24 @@ impl Instance<'_> {
             self.registry.set_wal_end(end)?;
             self.snapshot.wal_end = end;
         }
+        Ok(())
+    }
+
+    fn set_report(&mut self, report: Option<Report>) -> Result<()> {
+        if self.snapshot.report != report {
+            self.registry.set_report(report)?;
+            self.snapshot.report = report;
+        }
+        Ok(())
+    }
+
+    /// Withdraws the replica from promotions and from reads, before its data is changed.
+    fn withdraw(&mut self, what: &str) -> Result<()> {
+        self.set_score(FORBIDDEN_SCORE)?;
+        self.set_wal_end(None)?;
+        self.readable.set(false);
+        self.report(&format!("not promotable: {what}"));
+        self.acknowledging.wait();
         Ok(())
     }
 

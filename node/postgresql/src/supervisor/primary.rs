@@ -379,6 +379,9 @@ fn tidy(instance: &mut Instance<'_>) -> Result<()> {
     instance.set_score(PRIMARY_SCORE)?;
     instance.report_data(None)?;
     instance.set_wal_end(None)?;
+    if instance.snapshot.leader.take().is_some() {
+        instance.registry.set_leader(None)?;
+    }
     instance.registry.delete_requests(&std::mem::take(&mut instance.snapshot.promotion_requests))?;
     while instance.snapshot.records.len() > 1 {
         instance.registry.delete(&instance.snapshot.records.remove(0))?;

@@ -2,16 +2,21 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use tasuki_core::postgresql::{
-    Record,
-    promotion::{self, FORBIDDEN_SCORE, Objection},
-    rejoin::{self, Recovery, Step},
-    settings::Purpose,
-    synchronous::NOBODY,
+use tasuki_core::{
+    internal::logical_slots::score_with_copies,
+    postgresql::{
+        Record,
+        promotion::{self, Objection},
+        rejoin::{self, Recovery, Step},
+        settings::Purpose,
+        synchronous::NOBODY,
+    },
 };
 
 use super::{
-    Background, HURRIED_INTERVAL, INTERVAL, Instance, RETRY_DELAY, SLOW_INTERVAL, Timer, logical_slots,
+    Background, HURRIED_INTERVAL, INTERVAL, Instance, RETRY_DELAY, SLOW_INTERVAL, Timer,
+    copies::{Copier, REQUESTED},
+    logical_slots,
 };
 use crate::{
     Error, Result, fail, files,
@@ -21,10 +26,9 @@ use crate::{
 };
 
 /// The status of an instance that needs a restart, a rewind or a copy during a maintenance.
-const DEFERRED: &str = "it rejoins when its maintenance has ended";
+pub(super) const DEFERRED: &str = "it rejoins when its maintenance has ended";
 const MISSES_TARGET: &str = "not promotable: its WAL ends before the recovery target; check the archive, \
      or choose an earlier target (TSK-1963)";
-const REQUESTED: &str = "an operator has asked for it";
 
 #[derive(Debug, Default)]
 pub(super) struct Follower {
@@ -39,9 +43,7 @@ pub(super) struct Follower {
     reads_archive: bool,
     has_tried_archive: bool,
     has_failed_rewind: bool,
-    /// It has not streamed since its base backup.
-    has_fresh_copy: bool,
-    rebuild_failure: (String, Timer),
+    copier: Copier,
     slots: Timer,
     /// The last request for a checkpoint, with which a switchover begins, and when that is over.
     switchover: (Option<u64>, Timer),
@@ -63,6 +65,12 @@ impl Follower {
         let is_startable = identity.is_restored || record.is_some_and(|record| identity.belongs_to(record));
         if instance.runtime.started().is_none() && is_startable {
             return self.begin(instance, record);
+        }
+        // The archive of a former upstream may get a timeline with the same number as the new primary's.
+        if is_startable && instance.postgres.follows_upstream() && !instance.registry.is_unmanaged()? {
+            instance.postgres.stop_for_restart()?;
+            instance.postgres.stop_streaming()?;
+            return start(instance, None);
         }
         let seen = instance.postgres.observe()?;
         let objection = publish(instance, record, &seen)?;
@@ -132,7 +140,7 @@ impl Follower {
     fn begin(&mut self, instance: &mut Instance<'_>, record: Option<&Record>) -> Result<String> {
         self.reads_archive = false;
         if instance.postgres.marker(Marker::ForceRebuild).exists()
-            && self.rebuild_failure.1.is_due()
+            && self.copier.is_due()
             && let Some(record) = record
             && let Some(member) = instance.members.get(&record.primary)
             && let Ok(peer) = peers::ask(instance.parameters, &record.primary, &member.addresses, FOR_REJOIN)
@@ -193,7 +201,8 @@ impl Follower {
         seen: &Observation,
         address: IpAddr,
     ) -> Result<String> {
-        (self.has_fresh_copy, self.has_tried_archive, self.has_failed_rewind) = (false, false, false);
+        (self.has_tried_archive, self.has_failed_rewind) = (false, false);
+        self.copier.has_streamed();
         "connecting".clone_into(&mut self.last_outcome);
         files::remove(&instance.postgres.file(InData::FromBackup))?;
         if self.reads_archive && !instance.registry.is_unmanaged()? {
@@ -346,59 +355,21 @@ impl Follower {
         primary: &Peer,
         why: &str,
     ) -> Result<String> {
-        let request = instance.postgres.marker(Marker::ForceRebuild);
-        // Each base backup keeps the copy that it replaces, so repeating one that did not help would fill the disk.
-        if self.has_fresh_copy && seen.replica.belongs_to(record) && !request.exists() {
-            return Ok(format!("{why}, even after a base backup (TSK-1965)"));
-        }
-        if !self.rebuild_failure.1.is_due() {
-            return Ok(self.rebuild_failure.0.clone());
-        }
-        let occupied = primary.occupied_tablespaces();
-        if let Some(path) = occupied.iter().find(|path| !instance.postgres.owns_tablespace(path)) {
-            let why = format!("{} may belong to another database; move it away (TSK-1965)", path.display());
-            return Ok(self.postpone_rebuild(why, SLOW_INTERVAL));
-        }
-        if let Err(why) = instance.postgres.check_room_for(primary) {
-            return Ok(self.postpone_rebuild(why.to_string(), RETRY_DELAY));
-        }
-        // The command would write into the tablespaces of the old data. Just after an upgrade, it has only old backups.
-        let has_command = !instance.parameters.create_standby.is_empty()
-            && occupied.is_empty()
-            && !instance.postgres.has_earlier_version()?;
-        let mut method = Method::BaseBackup;
-        if has_command && !instance.postgres.file(InData::FromBackup).exists() {
-            begin_replacing(instance, record, &format!("running create_standby, because {why}"))?;
-            match instance.postgres.rebuild(primary, Method::Command) {
-                Ok(()) => method = Method::Command,
-                Err(error) => {
-                    instance.report(&format!("not promotable: create_standby has failed: {error} (TSK-1965)"))
-                }
-            }
-        }
-        if method == Method::BaseBackup {
-            begin_replacing(
-                instance,
-                record,
-                &format!("copying the database from {}, because {why}", record.primary),
-            )?;
-            if let Err(error) = instance.postgres.rebuild(primary, method) {
-                return Ok(self.postpone_rebuild(format!("{error} (TSK-1965)"), RETRY_DELAY));
-            }
-        }
-        files::remove(&request)?;
+        let copied = self.copier.run(
+            instance,
+            (Some(primary), why, seen.replica.belongs_to(record)),
+            |instance, what| begin_replacing(instance, record, what),
+            |instance, method| instance.postgres.rebuild(primary, method),
+        )?;
+        let method = match copied {
+            Ok(method) => method,
+            Err(status) => return Ok(status),
+        };
         // A backup needs the archive for its first start, even if the primary has stopped answering.
         let following = instance.postgres.follow(primary, record.term);
-        (self.has_fresh_copy, self.reads_archive) = (method == Method::BaseBackup, method == Method::Command);
+        self.reads_archive = method == Method::Command;
         let status = start(instance, self.reads_archive.then_some(primary.upstream.history.end.timeline))?;
         following.map(|()| status)
-    }
-
-    /// Returns the status until the next try.
-    fn postpone_rebuild(&mut self, why: String, delay: Duration) -> String {
-        self.rebuild_failure.0.clone_from(&why);
-        self.rebuild_failure.1.set(delay);
-        why
     }
 }
 
@@ -413,7 +384,11 @@ fn publish(
     let census = instance.snapshot.census(instance.parameters);
     let (objection, score) =
         (promotion::eligible(record, replica, census).err(), promotion::score(record, replica, census));
-    instance.set_score(score)?;
+    instance.set_score(score_with_copies(
+        score,
+        &replica.server,
+        instance.snapshot.logical_slots.values(),
+    ))?;
     // A failover is over sooner, and does not wait for this write. The standbys of a demoted primary still stream from it.
     let stands_still = seen.unchanged >= SLOW_INTERVAL && (!seen.is_streaming() || seen.lag(None) == 0);
     instance.set_wal_end(replica.history.as_ref().filter(|_| stands_still).map(|history| history.end))?;
@@ -430,7 +405,7 @@ fn publish(
 fn start(instance: &mut Instance<'_>, archive: Option<u32>) -> Result<String> {
     instance.readable.set(false);
     let postgres = &mut instance.postgres;
-    let started = postgres.apply_access(&instance.members).and_then(|()| match archive {
+    let started = postgres.apply_configuration(&instance.members).and_then(|()| match archive {
         Some(timeline) => postgres.start_for(Purpose::Archive(timeline)),
         None => postgres.start(),
     });
@@ -438,7 +413,7 @@ fn start(instance: &mut Instance<'_>, archive: Option<u32>) -> Result<String> {
     start_status(started)
 }
 
-fn start_status(started: Result<()>) -> Result<String> {
+pub(super) fn start_status(started: Result<()>) -> Result<String> {
     match started {
         Err(Error::Failed(why)) => Ok(format!("{FAILED}PostgreSQL cannot start: {why} (TSK-1966)")),
         started => started.map(|()| "starting".to_owned()),
@@ -451,9 +426,5 @@ fn begin_replacing(instance: &mut Instance<'_>, record: &Record, what: &str) -> 
     if instance.snapshot.record().is_none_or(|newest| newest.term != record.term) {
         return fail("another server has been promoted");
     }
-    instance.set_score(FORBIDDEN_SCORE)?;
-    instance.readable.set(false);
-    instance.report(&format!("not promotable: {what} (TSK-1965)"));
-    instance.acknowledging.wait();
-    Ok(())
+    instance.withdraw(&format!("{what} (TSK-1965)"))
 }

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use tasuki_core::{
-    internal::replica_tasks::{Outcome, Target, Task, Work, is_ready_for_upgrade, may_discard},
+    internal::{
+        major_upgrade::{Upgrade, is_result_current},
+        replica_tasks::{Outcome, Target, Task, Work, is_ready_for_upgrade, may_discard},
+    },
     postgresql::{Record, promotion::FORBIDDEN_SCORE},
 };
 
-use super::{Background, INTERVAL, Instance, RETRY_DELAY};
+use super::{Background, INTERVAL, Instance, RETRY_DELAY, standby_cluster::promote_cluster};
 use crate::{
     Error, Result, Stopwatch, fail, files,
     peers::{self, FOR_REJOIN},
@@ -40,12 +43,10 @@ impl Tasks {
         if !instance.postgres.marker(Marker::Upgrading).exists() {
             return Ok(None);
         }
-        let term = instance.snapshot.record().map(|record| record.term);
-        if instance.postgres.upgraded_in()?.is_some_and(|upgraded| Some(upgraded) == term) {
+        if is_result_current(instance.postgres.upgraded_in()?, instance.snapshot.record()) {
             instance.set_score(FORBIDDEN_SCORE)?;
             return Ok(Some(UPGRADED.to_owned()));
         }
-        // It has failed or was interrupted, or another server has been promoted since.
         instance.report("not promotable: rolling back an unfinished upgrade (TSK-1986)");
         instance.postgres.roll_back_upgrade().map(|()| None)
     }
@@ -66,7 +67,9 @@ impl Tasks {
         let (parameters, waker) = (instance.parameters.clone(), instance.waker.clone());
         self.check.begin(Duration::ZERO, move || {
             let result = match &task.work {
-                Work::CheckRestore { target } => check_restore(&parameters, target.as_ref()),
+                Work::CheckRestore { target, is_stand_in } => {
+                    check_restore(&parameters, target.as_ref(), *is_stand_in)
+                }
                 Work::CheckUpgrade { bindir } => check_upgrade(&parameters, bindir),
                 _ => Ok(()),
             };
@@ -103,19 +106,13 @@ fn perform(instance: &mut Instance<'_>, task: &Task, record: Option<&Record>) ->
             instance.postgres.permit_promotion(Some(record))?;
         }
         (Work::UndoUpgrade, Some(record)) => undo_upgrade(instance, record)?,
+        (&Work::PromoteCluster { consent, is_dry_run }, None) => {
+            let Some(seen) = observe(instance)? else { return Ok(false) };
+            return promote_cluster(instance, &seen, consent, is_dry_run);
+        }
         _ => return fail("the database has never had a primary"),
     }
     Ok(true)
-}
-
-/// Withdraws the replica from promotions and from reads.
-fn withdraw(instance: &mut Instance<'_>, what: &str) -> Result<()> {
-    instance.set_score(FORBIDDEN_SCORE)?;
-    instance.set_wal_end(None)?;
-    instance.readable.set(false);
-    instance.report(&format!("not promotable: {what}"));
-    instance.acknowledging.wait();
-    Ok(())
 }
 
 fn restore(
@@ -127,7 +124,7 @@ fn restore(
     if instance.postgres.marker(Marker::Upgrading).exists() {
         return fail("a major upgrade is under way; finish or undo it first");
     }
-    withdraw(instance, "restoring a backup")?;
+    instance.withdraw("restoring a backup")?;
     let backup = instance.postgres.fetch_backup(target, timeline)?;
     confirm(instance, task)?;
     for marker in [Marker::ForcePromotion, Marker::ForceRebuild] {
@@ -166,7 +163,7 @@ fn discard(instance: &mut Instance<'_>, task: &Task, record: &Record) -> Result<
     };
     ask_primary()?;
     instance.postgres.check_no_foreign_server()?;
-    withdraw(instance, "deleting its data, because an operator has asked for it (TSK-1965)")?;
+    instance.withdraw("deleting its data, because an operator has asked for it (TSK-1965)")?;
     instance.postgres.stop_for_restart()?;
     // The primary drops a stopped standby from the record.
     while let Some(newest) = confirm(instance, task)? {
@@ -189,14 +186,18 @@ fn discard(instance: &mut Instance<'_>, task: &Task, record: &Record) -> Result<
 
 fn upgrade(instance: &mut Instance<'_>, record: &Record, bindir: &str) -> Result<bool> {
     if instance.postgres.marker(Marker::Upgrading).exists() {
-        // An unfinished one is rolled back first.
-        return Ok(instance.postgres.upgraded_in()? == Some(record.term));
+        let is_finished = is_result_current(instance.postgres.upgraded_in()?, Some(record))
+            && instance.postgres.is_upgraded_for(bindir)?;
+        if !is_finished {
+            instance.postgres.roll_back_upgrade()?;
+        }
+        return Ok(is_finished);
     }
     let Some(seen) = observe(instance)? else { return Ok(false) };
     if !is_ready_for_upgrade(record, &seen.replica).or_else(fail)? {
         return Ok(false);
     }
-    withdraw(instance, "running pg_upgrade (TSK-1986)")?;
+    instance.withdraw("running pg_upgrade (TSK-1986)")?;
     instance.postgres.upgrade(bindir, record.term).map(|()| true)
 }
 
@@ -206,7 +207,10 @@ fn undo_upgrade(instance: &mut Instance<'_>, record: &Record) -> Result<()> {
         postgres.roll_back_upgrade()?;
     }
     // The new version may have written to the shared files, so the old data comes from a standby.
-    if postgres.has_unpromoted_upgrade(record)? {
+    let (replica, is_newer) = (postgres.identity()?, postgres.has_later_version()?);
+    let is_abandoned =
+        |it: &Upgrade| it.is_abandoned_in(&replica, is_newer, record, &instance.parameters.bindir);
+    if instance.snapshot.upgrade.as_ref().is_some_and(is_abandoned) {
         files::remove(&postgres.marker(Marker::ForcePromotion))?;
         files::write(&postgres.marker(Marker::ForceRebuild), "")?;
         instance.set_score(FORBIDDEN_SCORE)?;

@@ -2,6 +2,7 @@
 
 use tasuki_core::{
     ids::ServerName,
+    internal::standby_cluster::StandbyCluster,
     registry::{State, postgresql::Database},
 };
 
@@ -45,6 +46,33 @@ pub fn collect(out: &mut Exposition, state: &State) {
             .filter_map(|health| health.lag(server))
             .for_each(|lag| lags.add(&labels, lag as f64));
     }
+    collect_standby_clusters(out, state);
+}
+
+fn collect_standby_clusters(out: &mut Exposition, state: &State) {
+    let clusters: Vec<_> = StandbyCluster::all(state).collect();
+    let mut gauge = |name, help, value: fn(&StandbyCluster, &ServerName) -> Option<f64>| {
+        let gauge = out.gauge(name, help);
+        for (resource, cluster) in &clusters {
+            for (server, _) in state.servers.iter().filter(|(_, it)| it.config.value.role.runs_groups()) {
+                let labels = [("resource", resource.as_str()), ("member", server.as_str())];
+                value(cluster, server).into_iter().for_each(|value| gauge.add(&labels, value));
+            }
+        }
+    };
+    gauge(
+        "postgresql_upstream_receiving",
+        "Whether a server of a standby cluster receives WAL.",
+        |it, server| Some(u8::from(it.receives_wal(server)).into()),
+    );
+    gauge("postgresql_upstream_lag_bytes", "The upstream's WAL that it has yet to replay.", |it, server| {
+        it.lag(server).filter(|_| it.receives_wal(server)).map(|lag| lag as f64)
+    });
+    gauge(
+        "postgresql_upstream_last_commit_timestamp_seconds",
+        "The time of the upstream's last commit that it has replayed.",
+        |it, server| it.reports.get(server)?.last_commit_ms.map(|time| time as f64 / 1000.0),
+    );
 }
 
 fn role(database: &Database, server: &ServerName) -> &'static str {

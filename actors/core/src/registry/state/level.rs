@@ -92,6 +92,8 @@ impl Level {
     /// The PostgreSQL agent restores backups, upgrades and discards data on request; the key `restore_backup`, and health
     /// ports with `protocol = "patroni"`.
     pub const REPLICA_TASKS: Self = Self(34);
+    /// A PostgreSQL database can follow a primary outside the cluster: the keys `upstream` and `upstream_slot`.
+    pub const STANDBY_CLUSTER: Self = Self(35);
 
     /// What only a newer version can read needs at least this level, so this version refuses it.
     pub(crate) const UNKNOWN: Self = Self(KNOWN.0 + 1);
@@ -99,7 +101,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::REPLICA_TASKS;
+pub const KNOWN: Level = Level::STANDBY_CLUSTER;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;
