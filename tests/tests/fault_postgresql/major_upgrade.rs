@@ -1,6 +1,12 @@
 //! `tasuki postgresql upgrade`, to the version in `TASUKI_PG_NEWER_BINDIR`.
 
-use std::{env, fs, path::PathBuf, process::Command, thread};
+use std::{
+    env, fs,
+    path::PathBuf,
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
 
 use tasuki_tests::hosts::SERVERS;
 
@@ -53,18 +59,45 @@ END",
         primary
     }
 
-    /// Runs the command until it announces a step, and then cuts the power of all servers.
+    /// Runs the command until a step has shown its first effect, and then cuts the power of all servers.
     fn lose_power_at(&mut self, line: &str, step: &str) {
         let mut command = self.stage.spawn(0, line);
         let printed = std::io::BufRead::lines(std::io::BufReader::new(command.stderr.take().unwrap()));
         let mut printed = printed.map(Result::unwrap).inspect(|line| println!("{line}"));
         assert!(printed.any(|line| line.starts_with(step)), "it has not reached: {step}");
-        // The request of that step is under way by then.
-        thread::sleep(std::time::Duration::from_millis(100));
+        // A step may take only a few milliseconds, so this polls without a pause.
+        let deadline = Instant::now() + Duration::from_secs(120);
+        while !self.has_begun(step) {
+            assert!(Instant::now() < deadline, "no effect of: {step}");
+            thread::yield_now();
+        }
         ALL.into_iter().for_each(|server| self.stage.power_off(server));
         command.wait().unwrap();
         ALL.into_iter().for_each(|server| self.stage.power_on(server));
         self.stage.await_servers();
+    }
+
+    fn has_begun(&self, step: &str) -> bool {
+        let read =
+            |file: &str| ALL.map(|server| fs::read_to_string(self.stage.directory(server).join(file)).ok());
+        let count = |file: &str| read(file).iter().flatten().count();
+        let is_new =
+            |version: &Option<String>| version.as_ref().is_some_and(|it| it.trim() != self.old_version);
+        let versions = read("data/PG_VERSION");
+        let upgraded = versions.iter().position(is_new);
+        match step {
+            "running pg_upgrade on" => count("upgrading") > 0,
+            "stopping PostgreSQL" => count("data/postmaster.pid") < 2,
+            "setting bindir" => self.stage.tasuki("config show").contains(self.bindir.to_str().unwrap()),
+            "installing" => upgraded.is_some() || count("rewinding") > 0,
+            "starting the group" => {
+                upgraded.is_some_and(|server| read("data/tasuki.origin")[server].is_some())
+            }
+            _ => {
+                count("data.tasuki-new/backup_label") > 0
+                    || versions.iter().filter(|it| is_new(it)).count() > 1
+            }
+        }
     }
 
     fn check_version(&self, is_new: bool) {
@@ -117,9 +150,10 @@ fn an_upgrade_continues_after_a_power_loss_at_each_step() {
     let primary = upgrade.interrupt_conversion();
     upgrade.stage.power_on(primary);
     upgrade.stage.await_servers();
+    until("the rollback", || !upgrade.stage.directory(primary).join("upgrading").exists());
     let again = "postgresql upgrade pg";
     for step in [
-        "running pg_upgrade",
+        "running pg_upgrade on",
         "stopping PostgreSQL",
         "setting bindir",
         "installing",
@@ -149,7 +183,7 @@ fn an_upgrade_is_undone_without_its_server_and_after_the_installation() {
 
     // A setting that only the start rejects makes the promotion of the installed data fail.
     let primary = upgrade.stage.primary();
-    upgrade.lose_power_at(&upgrade.line(), "setting bindir");
+    upgrade.lose_power_at(&upgrade.line(), "stopping PostgreSQL");
     upgrade
         .stage
         .sh(primary, "echo shared_preload_libraries = missing >>data.tasuki-upgrade/postgresql.auto.conf");
