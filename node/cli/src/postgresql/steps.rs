@@ -181,7 +181,10 @@ impl<'a> Steps<'a> {
             }
         }
         let is_settled = |instance: &Instance| match instance.role {
-            Role::Primary => !LACKS_STANDBY.iter().any(|code| instance.status.contains(code)),
+            Role::Primary => {
+                instance.status.starts_with("promoted")
+                    && !LACKS_STANDBY.iter().any(|code| instance.status.contains(code))
+            }
             Role::Synchronous => instance.status.starts_with("synchronous"),
             Role::Leader | Role::Asynchronous | Role::Disconnected => true,
         };
