@@ -66,6 +66,13 @@ impl Budget {
         // Beyond the limit, the standby needs a new copy anyway.
         (!self.has_archive && kept > self.configured && needed <= kept).then_some(kept)
     }
+
+    /// Whether a raised value that is still in effect could fill the disk. Lowering it is then worth disabling a line with
+    /// which an operator blocks the reload.
+    #[must_use]
+    pub fn is_endangered_by(self, in_effect: u64) -> bool {
+        in_effect > self.configured && in_effect > self.room.saturating_sub(self.max_wal_size) / 4 * 3
+    }
 }
 
 #[cfg(test)]
@@ -113,6 +120,12 @@ mod tests {
         assert_eq!(BUDGET.keep(1001 * MB, Some(1000 * MB)), None);
         assert_eq!(Budget { has_archive: true, ..BUDGET }.keep(0, None), None);
         assert_eq!(Budget { configured: 1500 * MB, ..BUDGET }.keep(0, None), None, "it is never lowered");
+    }
+
+    #[test]
+    fn only_a_raised_value_near_the_whole_room_is_a_danger() {
+        assert_eq!([1000, 1600].map(|kept| BUDGET.is_endangered_by(kept * MB)), [false, true]);
+        assert!(!Budget { room: 0, ..BUDGET }.is_endangered_by(BUDGET.configured));
     }
 
     proptest! {

@@ -21,13 +21,14 @@ use crate::{
 
 const MB: u64 = 1 << 20;
 
-/// The operator's `wal_keep_size` and `max_wal_size`, in bytes. The agent writes its own line in capitals, to tell it
-/// apart. Unlike `postgres -C`, this also works while the files have a mistake.
+/// In bytes: the operator's `wal_keep_size`, the one in effect, and `max_wal_size`. The agent writes its own line in
+/// capitals, to tell it apart. Unlike `postgres -C`, this also works while the files have a mistake.
 const WAL_SIZES: &str = "SELECT json_build_array(coalesce((
         SELECT pg_size_bytes(setting || CASE WHEN setting ~ '^[0-9]+$' THEN 'MB' ELSE '' END) FROM pg_file_settings
         WHERE lower(name) = 'wal_keep_size' AND setting ~ '^[0-9]+ *([kMGT]B)?$'
             AND NOT (sourcefile LIKE '%/tasuki.conf' AND name = 'WAL_KEEP_SIZE')
-        ORDER BY seqno DESC LIMIT 1), 0), pg_size_bytes(current_setting('max_wal_size')))";
+        ORDER BY seqno DESC LIMIT 1), 0),
+    pg_size_bytes(current_setting('wal_keep_size')), pg_size_bytes(current_setting('max_wal_size')))";
 
 /// The raised `wal_keep_size`, in MB.
 #[derive(Clone, Copy, Debug)]
@@ -47,14 +48,19 @@ impl KeptWal {
     }
 }
 
-/// Decides how much WAL is kept for a standby that lacks `needed` bytes. Returns the raised value before and after.
-pub(crate) fn review_kept_wal(
-    parameters: &Parameters,
-    needed: Option<u64>,
-) -> Result<(Option<u64>, Option<u64>)> {
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Review {
+    pub has_changed: bool,
+    /// The value in effect could fill the disk.
+    pub is_urgent: bool,
+}
+
+/// Decides how much WAL is kept for a standby that lacks `needed` bytes.
+pub(crate) fn review_kept_wal(parameters: &Parameters, needed: Option<u64>) -> Result<Review> {
     let (file, current) = (KeptWal::file(parameters), KeptWal::read(parameters).map(|kept| kept.raised));
+    let mut is_urgent = false;
     if let Some(needed) = needed {
-        let (configured, max_wal_size) =
+        let (configured, in_effect, max_wal_size) =
             json(first(&Connection::open(parameters, false)?.query(WAL_SIZES)?))?;
         let archive = parameters.configured(&["archive_mode", "restore_command"]);
         let wal = parameters.data.join("pg_wal");
@@ -65,16 +71,17 @@ pub(crate) fn review_kept_wal(
             has_archive: archive
                 .is_ok_and(|it| it["archive_mode"] != "off" && !it["restore_command"].is_empty()),
         };
+        is_urgent = current.is_some() && budget.is_endangered_by(in_effect);
         if let Some(kept) = budget.keep(needed, current.map(|raised| raised * MB)) {
             // PostgreSQL's greatest value.
             let raised = (kept / MB).min(i32::MAX.unsigned_abs().into());
             // Only earlier versions read the second number.
-            files::write(&file, &format!("{raised} {}", configured / MB))?;
-            return Ok((current, Some(raised)));
+            let has_changed = files::write(&file, &format!("{raised} {}", configured / MB))?;
+            return Ok(Review { has_changed, is_urgent });
         }
     }
     files::remove(&file)?;
-    Ok((current, None))
+    Ok(Review { has_changed: current.is_some(), is_urgent })
 }
 
 impl Postgres<'_> {

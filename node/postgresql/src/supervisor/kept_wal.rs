@@ -19,7 +19,7 @@ pub(super) struct WalKeeper {
     straggling: Stopwatch,
     /// Whether the last review was for a straggler. An earlier supervisor may have had one.
     had_straggler: Option<bool>,
-    /// It may wait for the disk, and returns whether the amount has fallen.
+    /// It may wait for the disk, and returns whether the value in effect could fill the disk.
     review: Background<Result<bool>>,
 }
 
@@ -46,9 +46,9 @@ impl WalKeeper {
         let (parameters, waker) = (parameters.clone(), instance.waker.clone());
         let review = move || {
             // The next round writes the setting.
-            let (before, after) = review_kept_wal(&parameters, needed)?;
-            let _is_awake_already = (before != after).then(|| waker.try_send(()));
-            Ok(after < before)
+            let review = review_kept_wal(&parameters, needed)?;
+            let _is_awake_already = review.has_changed.then(|| waker.try_send(()));
+            Ok(review.is_urgent)
         };
         let pause = if needed.is_some() { SLOW_INTERVAL } else { GRACE };
         if is_due && self.review.is_ready() {
