@@ -23,7 +23,7 @@ use tasuki_storage::raft_types::{Entry, LogId, Member, StoredMembership, Vote};
 
 use super::{
     raft_gate::{Voters, is_left_behind, membership_number, voter_sets},
-    raft_node::RaftNode,
+    raft_node::{RaftNode, read_state},
 };
 
 /// The synthetic leader's id. Real Raft ids start at 1.
@@ -123,8 +123,8 @@ impl RaftNode {
 
     /// Injects a heartbeat of the synthetic leader in a new term. Returns its vote if it was accepted.
     async fn freeze(&self) -> Result<Option<Vote>, String> {
-        let term = self.raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
-        let vote = Vote::new_committed(term.map_err(|error| error.to_string())? + 1, SYNTHETIC_LEADER_ID);
+        let term = read_state(&self.raft, |state| state.vote_ref().leader_id().term).await?;
+        let vote = Vote::new_committed(term + 1, SYNTHETIC_LEADER_ID);
         if planted::is(Planted::NoFreeze) {
             return Ok(Some(vote));
         }
@@ -149,10 +149,10 @@ impl RaftNode {
     /// # Errors
     /// When Raft has stopped.
     pub async fn log_end(&self) -> Result<LogEnd, String> {
-        let end = self.raft.with_raft_state(|state| {
+        let end = read_state(&self.raft, |state| {
             (state.log_ids.last().copied(), state.membership_state.effective().clone())
         });
-        end.await.map_err(|error| error.to_string())
+        end.await
     }
 
     async fn append(&self, vote: Vote, after: Option<LogId>, entries: Vec<Entry>) -> Result<bool, String> {

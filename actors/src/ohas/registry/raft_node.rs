@@ -12,7 +12,8 @@ use std::{
 };
 
 use openraft::{
-    Config, Instant as _, LinearizerOption, SnapshotPolicy, async_runtime::WatchReceiver, raft::ReadPolicy,
+    Config, Instant as _, LinearizerOption, RaftState, SnapshotPolicy, async_runtime::WatchReceiver,
+    raft::ReadPolicy,
 };
 use tasuki_core::{
     ids::{Lineage, RaftId, ServerName, Term},
@@ -23,9 +24,9 @@ use tasuki_core::{
 };
 use tasuki_storage::{
     OpenStore,
-    raft_types::{LogId, Member, Raft},
+    raft_types::{LogId, Member, Raft, Registry},
 };
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use self::propose::RecentProposals;
 pub use self::propose::{FromLeader, LIMIT, ToLeader};
@@ -57,6 +58,18 @@ pub struct RaftNode {
     timing_source: TimingSource,
     proposals: Arc<Mutex<RecentProposals>>,
     registry: watch::Receiver<Arc<State>>,
+}
+
+/// Reads Raft's state between two of its steps. Use this instead of `Raft::with_raft_state`, which logs an error if
+/// its caller has stopped waiting, as after a timeout.
+pub(super) async fn read_state<T: Send + 'static>(
+    raft: &Raft,
+    read: impl FnOnce(&RaftState<Registry>) -> T + Send + 'static,
+) -> Result<T, String> {
+    let (reply, answer) = oneshot::channel();
+    let request = raft.external_request(move |state| drop(reply.send(read(state))));
+    request.await.map_err(|error| error.to_string())?;
+    answer.await.map_err(|_| "Raft has stopped".into())
 }
 
 impl RaftNode {
@@ -100,13 +113,13 @@ impl RaftNode {
             .await
             .map_err(|error| error.to_string())?;
         gate.attach_metrics(raft.metrics());
-        let last_log = raft.with_raft_state(|state| state.log_ids.last().copied()).await;
+        let last_log_at_start = read_state(&raft, |state| state.log_ids.last().copied()).await?;
         let node = Self {
             raft,
             id,
             gate,
             manual_elections,
-            last_log_at_start: last_log.map_err(|error| error.to_string())?,
+            last_log_at_start,
             timing_source: times,
             proposals: Arc::default(),
             registry: store.state.clone(),
@@ -190,13 +203,12 @@ impl RaftNode {
 
     async fn leading_term(&self) -> Result<Term, String> {
         let id = self.id.0;
-        let term = self.raft.with_raft_state(move |state| {
+        let term = read_state(&self.raft, move |state| {
             let vote = state.vote_ref();
             let leads = vote.is_committed() && vote.leader_id().voted_for == id;
             leads.then(|| vote.leader_id().term)
         });
-        let term = term.await.map_err(|error| error.to_string())?;
-        term.map(Term).ok_or_else(|| "this server is not the leader".into())
+        term.await?.map(Term).ok_or_else(|| "this server is not the leader".into())
     }
 
     /// The last index in this server's log. Raft publishes it after each step, so it covers every committed
@@ -219,7 +231,7 @@ impl RaftNode {
     /// R2a: the time since this server may last have acknowledged a leader of an earlier term. `None` unless
     /// it is in `term`, because it might still acknowledge another leader.
     pub async fn answered_before(&self, term: Term) -> Option<Duration> {
-        let present = self.raft.with_raft_state(|state| state.vote_ref().leader_id().term).await;
+        let present = read_state(&self.raft, |state| state.vote_ref().leader_id().term).await;
         (present == Ok(term.0)).then(|| self.gate.since_earlier_leader_contact(term))
     }
 

@@ -17,7 +17,7 @@ use tasuki_storage::raft_types::{Registry, Vote};
 use super::{
     network::decode_snapshot,
     raft_gate::{Answer, Envelope},
-    raft_node::RaftNode,
+    raft_node::{RaftNode, read_state},
     wire::{AppendReply, VoteCall},
 };
 use crate::ports::{PeerError, PeerMethod};
@@ -100,14 +100,14 @@ impl RaftNode {
     }
 
     async fn vote_request(&self, call: VoteCall) -> Result<VoteRequest<Registry>, String> {
-        let own = self.raft.with_raft_state(|state| *state.vote_ref()).await;
-        Ok(call.into_request(own.map_err(|error| error.to_string())?))
+        let own = read_state(&self.raft, |state| *state.vote_ref()).await?;
+        Ok(call.into_request(own))
     }
 
     /// Denies a vote because a leader was heard recently. Raft's own timeout for that is fixed at start-up.
     async fn deny_vote(&self) -> Result<VoteResponse<Registry>, String> {
-        let own = self.raft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
-        let (vote, last) = own.map_err(|error| error.to_string())?;
+        let own = read_state(&self.raft, |state| (*state.vote_ref(), state.log_ids.last().copied()));
+        let (vote, last) = own.await?;
         Ok(VoteResponse::new(vote, last, false))
     }
 
@@ -212,6 +212,7 @@ impl RaftNode {
 mod tests {
     use std::sync::Arc;
 
+    use futures::FutureExt as _;
     use openraft::{EntryPayload, vote::RaftLeaderId as _};
     use tasuki_storage::{
         MemoryDisk,
@@ -257,5 +258,21 @@ mod tests {
             tokio::time::timeout(Duration::from_secs(1), after.serve_append(leader, append(Vec::new())));
         let answer: Answer<AppendReply> = decode(&answer.await.expect("it answers").unwrap()).unwrap();
         assert_eq!(answer, Ok(AppendReply::Success));
+    }
+
+    /// On a busy server, a peer's call may time out while it waits for Raft.
+    #[tokio::test(start_paused = true)]
+    async fn a_read_of_rafts_state_that_is_abandoned_logs_no_error() {
+        let log = tempfile::NamedTempFile::new().unwrap();
+        let errors = tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR);
+        let _logging = tracing::subscriber::set_default(errors.with_writer(log.reopen().unwrap()).finish());
+        let node = follower(&MemoryDisk::default()).await;
+
+        assert!(node.deny_vote().now_or_never().is_none(), "it is dropped before Raft answers");
+        assert!(!node.deny_vote().await.unwrap().vote_granted, "Raft has handled both reads");
+        assert_eq!(std::fs::read_to_string(log.path()).unwrap(), "");
+
+        node.shutdown().await;
+        assert!(node.deny_vote().await.is_err(), "a Raft that has stopped has no state to read");
     }
 }

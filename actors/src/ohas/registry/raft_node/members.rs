@@ -11,7 +11,7 @@ use super::{
         network::address_of,
         raft_gate::{is_left_behind, membership_number},
     },
-    RaftNode,
+    RaftNode, read_state,
 };
 use crate::ports::PeerAddress;
 
@@ -60,8 +60,7 @@ impl RaftNode {
     /// When this server does not lead, another change is in progress, or the membership number is no longer
     /// `since`.
     pub async fn set_voters(&self, voters: BTreeSet<RaftId>, number: u64, since: u64) -> Result<(), String> {
-        let last = self.raft.with_raft_state(|state| state.membership_state.effective().clone()).await;
-        let last = last.map_err(|error| error.to_string())?;
+        let last = read_state(&self.raft, |state| state.membership_state.effective().clone()).await?;
         if membership_number(&last) != since {
             return Err("the voters have changed meanwhile".into());
         }
