@@ -88,7 +88,10 @@ fn shutdowns_wait_for_a_clean_stop_and_who_left_over_a_failure_comes_back() {
 #[test]
 fn r56_the_service_is_stopped_when_the_idle_servers_shut_down_first_and_no_log_is_alarming() {
     let mut trio = Trio::new().unwrap();
-    let config = trio.subnet.config("ups", &slow(trio.folder()));
+    // The last server has no quorum, so its guard kills the node at lease expiry. On a busy host, and without
+    // real-time priority, that can outlast the default budget of 300 ms, which is logged as an error.
+    let timing = "[cluster.timing]\nguard_budget = \"5s\"\n";
+    let config = trio.subnet.config("ups", &(slow(trio.folder()) + timing));
     trio.found_all(&config).unwrap();
     let clean = trio.folder().join("clean");
     let before: Vec<usize> = trio.servers.iter().map(|server| server.log().len()).collect();
@@ -100,7 +103,8 @@ fn r56_the_service_is_stopped_when_the_idle_servers_shut_down_first_and_no_log_i
     shut_down(&trio.servers[0]);
     for (server, before) in trio.servers.iter().zip(before) {
         let log = server.log();
-        let mut lines = log[before..].lines();
-        assert_eq!(lines.find(|line| line.contains("ERROR") || line.contains("panic")), None, "{log}");
+        let alarming = log[before..].lines().find(|line| line.contains("ERROR") || line.contains("panic"));
+        // The line comes first, because the summary of a test run shows only the start of a message.
+        assert!(alarming.is_none(), "{alarming:?} is in this log:\n{log}");
     }
 }
