@@ -11,7 +11,7 @@ import sys
 import time
 from datetime import datetime
 
-from looks import DESK, QUIET, cookie_of, log_in, look_at_pages, press, say
+from looks import DESK, QUIET, cookie_of, log_in, look_at_pages, new_context, press, say
 from playwright.sync_api import expect, sync_playwright
 
 
@@ -40,7 +40,7 @@ def suspend(page, base):
 
 def read_times(browser, cookie, base):
     """Far from the cluster: times are those of who looks, and fields take them."""
-    context = browser.new_context(extra_http_headers={"Cookie": cookie}, timezone_id="Asia/Tokyo")
+    context = new_context(browser, extra_http_headers={"Cookie": cookie}, timezone_id="Asia/Tokyo")
     page = context.new_page()
     page.goto(base + "/events")
     newest = page.locator("#events time").first
@@ -62,7 +62,7 @@ def main():
     with sync_playwright() as playwright:
         names = "--host-resolver-rules=MAP kiki " + base.removeprefix("https://").split(":")[0]
         browser = playwright.chromium.launch(executable_path=program, args=[*QUIET, names])
-        context = browser.new_context(viewport=DESK)
+        context = new_context(browser, viewport=DESK)
         page = context.new_page()
         log_in(page, link)
         say("logged in by the keyboard alone")
@@ -103,10 +103,10 @@ def main():
         page.get_by_label("Reason, for the history").fill("to see it <b>stop</b>")
         page.get_by_role("button", name="Stop demo").click()
         page.wait_for_url("**/group/demo")
-        expect(page.locator("#how")).to_contain_text("Offline", timeout=20_000)
+        expect(page.locator("#how")).to_contain_text("Offline")
         expect(page.locator("#lately")).to_contain_text("to see it <b>stop</b>")
         watching.bring_to_front()
-        expect(watching.locator("#how")).to_contain_text("Offline", timeout=20_000)
+        expect(watching.locator("#how")).to_contain_text("Offline")
         page.bring_to_front()
         say("a group was stopped by its plan, and open pages follow")
 
@@ -119,8 +119,8 @@ def main():
         # Somebody clicks while nobody answers. Who comes too late for that is at the same page elsewhere.
         expect(page.locator("#lost")).to_be_visible()
         page.get_by_role("link", name="Alerts", exact=True).click(no_wait_after=True)
-        page.wait_for_url(lambda url: not url.startswith(base) and not url.endswith("/go-on"), timeout=30_000)
-        expect(page.locator("#top")).not_to_contain_text("Answered by kiki", timeout=30_000)
+        page.wait_for_url(lambda url: not url.startswith(base) and not url.endswith("/go-on"))
+        expect(page.locator("#top")).not_to_contain_text("Answered by kiki")
         expect(page.locator(".who")).to_contain_text("(admin)")
         took = time.monotonic() - died
         say(f"live again after {took:.1f} s, without a new log-in")

@@ -8,7 +8,7 @@ import pathlib
 import re
 import sys
 
-from looks import DESK, PHONE, QUIET, axe, findings, fits, open_soon, say, screenshot
+from looks import DESK, PHONE, QUIET, axe, findings, fits, new_context, open_soon, say, screenshot
 from playwright.sync_api import expect, sync_playwright
 
 
@@ -33,7 +33,7 @@ class Builder:
     def press(self, name):
         self.page.get_by_role("button", name=re.compile(f"^{re.escape(name)}")).first.click()
         self.page.wait_for_load_state()
-        expect(self.page.locator("#build[inert]")).to_have_count(0, timeout=30_000)
+        expect(self.page.locator("#build[inert]")).to_have_count(0)
 
     def text(self):
         return self.page.locator("[name=file]").input_value()
@@ -217,13 +217,11 @@ def change(builder, base):
 def main():
     program, link, folder, part = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3]), sys.argv[4]
     folder.mkdir(parents=True, exist_ok=True)
-    expect.set_options(timeout=15_000)  # as for a page load: with scripts, a button fetches its page
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
 
         def begin(size, scripts):
-            context = browser.new_context(viewport=size, java_script_enabled=scripts)
-            context.set_default_timeout(15_000)
+            context = new_context(browser, viewport=size, java_script_enabled=scripts)
             page = context.new_page()
             open_soon(page, link)
             return Builder(page, folder, scripts)

@@ -16,6 +16,16 @@ QUIET = [
     "--disable-component-update",
     "--disable-sync",
 ]
+# Milliseconds that any one step may take. Beside the clusters of other tests, a page can need 15 s to load.
+PATIENCE = 90_000
+
+expect.set_options(timeout=PATIENCE)
+
+
+def new_context(browser, **options):
+    context = browser.new_context(**options)
+    context.set_default_timeout(PATIENCE)
+    return context
 
 
 def say(words):
@@ -65,7 +75,8 @@ def look_at_pages(browser, cookie, base, paths, folder):
     if "TASUKI_WHOLE" in os.environ or "TASUKI_SCREENSHOTS" in os.environ:
         variants += [("phone", PHONE, "light", True), ("desk-dark", DESK, "dark", True)]
     for name, size, scheme, scripts in variants:
-        context = browser.new_context(
+        context = new_context(
+            browser,
             extra_http_headers={"Cookie": cookie},
             viewport=size,
             color_scheme=scheme,

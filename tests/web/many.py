@@ -4,7 +4,7 @@ import pathlib
 import statistics
 import sys
 
-from looks import DESK, QUIET, fits, log_in, say, screenshot
+from looks import DESK, QUIET, fits, log_in, new_context, say, screenshot
 from playwright.sync_api import expect, sync_playwright
 
 # When something is seen, how long the server took, and for what else the browser waited.
@@ -60,10 +60,10 @@ def main():
     base = link.split("/login/")[0]
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
-        context = browser.new_context(viewport=DESK)
+        context = new_context(browser, viewport=DESK)
         page = context.new_page()
         log_in(page, link)
-        expect(page.locator("#where tbody .good").filter(has_text="Online")).to_have_count(41, timeout=90_000)
+        expect(page.locator("#where tbody .good").filter(has_text="Online")).to_have_count(41)
         for path in ["/", "/group/g7", "/resource/r7-3", "/monitors", "/whatif", "/config", "/plan?do=stop&group=g7"]:
             answer = page.goto(base + path)
             assert answer.status == 200, f"{path}: {answer.status}"

@@ -3,10 +3,8 @@
 import pathlib
 import sys
 
-from looks import DESK, QUIET, cookie_of, log_in, look_at_pages, say
+from looks import DESK, QUIET, cookie_of, log_in, look_at_pages, new_context, say
 from playwright.sync_api import expect, sync_playwright
-
-SOON = 60_000
 
 
 def agrees(page, button, command):
@@ -23,26 +21,26 @@ def main():
     base = link.split("/login/")[0]
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
-        context = browser.new_context(viewport=DESK)
+        context = new_context(browser, viewport=DESK)
         page = context.new_page()
         log_in(page, link)
         page.goto(f"{base}/mirror/{disk}")
         sides = page.locator(".sides article")
         expect(sides).to_have_count(2)
-        expect(sides.get_by_text("UpToDate")).to_have_count(2, timeout=SOON)
+        expect(sides.get_by_text("UpToDate")).to_have_count(2)
         paths = [f"/mirror/{disk}", f"/mirror/{disk}/differences", f"/resource/{disk}", "/mirrors"]
         paths.append(f"/plan?do=mirror-verify&disk={disk}")
         look_at_pages(browser, cookie_of(context), base, paths, folder)
 
         agrees(page, "Verify md", f"tasuki mirror verify {disk}")
-        expect(page.locator("#sides")).to_contain_text("no difference", timeout=SOON)
+        expect(page.locator("#sides")).to_contain_text("no difference")
         say("the copies were compared")
         sys.stdin.readline()  # resyncs are paused now
         agrees(page, "Full resync", f"tasuki mirror rebuild {disk}")
-        expect(sides.get_by_text("Inconsistent")).to_be_visible(timeout=SOON)
+        expect(sides.get_by_text("Inconsistent")).to_be_visible()
         page.screenshot(path=folder / "copying.png", full_page=True)
         say("the resync is shown")
-        expect(sides.get_by_text("UpToDate")).to_have_count(2, timeout=SOON)
+        expect(sides.get_by_text("UpToDate")).to_have_count(2)
         say("all was copied again, and the page followed")
         browser.close()
     say("all was seen")

@@ -7,7 +7,18 @@ import pathlib
 import re
 import sys
 
-from looks import DESK, PHONE, QUIET, axe, findings, fits, log_in, say, screenshot
+from looks import (
+    DESK,
+    PHONE,
+    QUIET,
+    axe,
+    findings,
+    fits,
+    log_in,
+    new_context,
+    say,
+    screenshot,
+)
 from playwright.sync_api import Page, expect, sync_playwright
 
 # A live update inserts a row above the focused one, and moves another into a new table body.
@@ -95,10 +106,9 @@ def main() -> None:
     program, link, folder, direct, address = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3]), *sys.argv[4:6]
     folder.mkdir(parents=True, exist_ok=True)
     base = link.split("/login/")[0]
-    expect.set_options(timeout=30_000)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=QUIET)
-        context = browser.new_context(viewport={"width": DESK["width"], "height": DESK["height"]})
+        context = new_context(browser, viewport={"width": DESK["width"], "height": DESK["height"]})
         proxied = context.new_page()
         log_in(proxied, link)
         say("another server's link works through the proxy")
