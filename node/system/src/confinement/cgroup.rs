@@ -227,12 +227,16 @@ pub(super) fn can_freeze(path: &Path) -> bool {
     path.join("cgroup.freeze").exists()
 }
 
-/// The same before this server has a cgroup. Checks any cgroup but the root, which cannot be frozen.
+/// The same before this server has a cgroup.
 pub(super) fn machine_can_freeze() -> bool {
-    let groups = mounted().and_then(|mount| fs::read_dir(mount).ok()).into_iter().flatten().flatten();
-    let own =
-        procfs::read("/proc/self/cgroup").ok().and_then(|groups| Some(mounted()?.join(own_group(&groups)?)));
-    own.into_iter().chain(groups.map(|entry| entry.path())).any(|path| can_freeze(&path))
+    mounted().is_some_and(|mount| hierarchy_can_freeze(&mount))
+}
+
+/// True unless a cgroup lacks the freezer. Every supported kernel has it, but an empty hierarchy cannot show that: its
+/// root has neither `cgroup.freeze` nor `cgroup.type`. In a container, the mount point is an ordinary cgroup.
+fn hierarchy_can_freeze(mount: &Path) -> bool {
+    let lacks_freezer = |group: &Path| !can_freeze(group) && group.join("cgroup.type").exists();
+    !lacks_freezer(mount) && !children(mount).unwrap_or_default().iter().any(|group| lacks_freezer(group))
 }
 
 /// Those of `controllers` that this machine's hierarchy lacks.
@@ -362,6 +366,23 @@ mod tests {
         let alone = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
         assert_eq!(mount_point(alone), Some(PathBuf::from("/sys/fs/cgroup")));
         assert_eq!(mount_point("31 25 0:27 / /x rw - cgroup cgroup rw,cpu\n"), None);
+    }
+
+    #[test]
+    fn the_freezer_is_missing_only_if_a_cgroup_lacks_it() {
+        let can_freeze_with = |files: &[&str]| {
+            let mount = tempfile::tempdir().unwrap();
+            for file in files.iter().map(|file| mount.path().join(file)) {
+                fs::create_dir_all(file.parent().unwrap()).unwrap();
+                fs::write(file, "").unwrap();
+            }
+            hierarchy_can_freeze(mount.path())
+        };
+        assert!(can_freeze_with(&["cgroup.procs"]), "an empty hierarchy");
+        assert!(can_freeze_with(&["cgroup.procs", "a/cgroup.type", "a/cgroup.freeze"]));
+        assert!(can_freeze_with(&["cgroup.type", "cgroup.freeze"]), "a container");
+        assert!(!can_freeze_with(&["cgroup.procs", "a/cgroup.type"]), "an old kernel");
+        assert!(!can_freeze_with(&["cgroup.type"]), "a container on an old kernel");
     }
 
     /// A fake hierarchy of plain files: `root` has both controllers, and enables `cpu` for its children.
