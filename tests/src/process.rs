@@ -235,6 +235,22 @@ impl Server {
         Ok(())
     }
 
+    /// Simulates a power loss by killing all of the server's processes. If only the guard and the node were killed,
+    /// the resources would run on, and keep their ports from the next owner.
+    pub fn lose_power(&self) {
+        let mut all = Vec::from_iter(self.guard());
+        let mut next = 0;
+        // Each is stopped before its children are listed, so that it starts no others.
+        while let Some(pid) = all.get(next).copied() {
+            let _ended_just_now = kill(pid, Signal::SIGSTOP);
+            all.extend(children(pid).into_iter().map(|(pid, _)| pid));
+            next += 1;
+        }
+        for pid in all {
+            let _ended_with_its_parent = kill(pid, Signal::SIGKILL);
+        }
+    }
+
     /// The log of the guard and the node.
     #[must_use]
     pub fn log(&self) -> String {

@@ -13,10 +13,7 @@ use std::{
     thread,
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::{User, geteuid},
-};
+use nix::unistd::{User, geteuid};
 use serde_json::Value;
 use tasuki_tests::{
     hosts::await_true,
@@ -131,9 +128,7 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
 
     let leader = json(&trio.servers[0], &["cluster", "status"])["leader"].as_str().unwrap().to_owned();
     let lost = trio.servers.iter().position(|server| server.name() == leader).unwrap();
-    for pid in trio.servers[lost].guard().into_iter().chain(trio.servers[lost].node()) {
-        kill(pid, Signal::SIGKILL).unwrap();
-    }
+    trio.servers[lost].lose_power();
     trio.servers[lost].stop().unwrap();
     let text = format!("{leader} is lost: ");
     await_true("a mail", || Ok(post.with(&text) > 0)).unwrap();
@@ -155,9 +150,7 @@ fn a_lost_server_is_reported_once_even_if_it_was_the_leader() {
     assert!(site.with("https://told.example/incidents/") > 0);
 
     let text = format!("{} has no quorum", others[0].name());
-    for pid in others[1].guard().into_iter().chain(others[1].node()) {
-        kill(pid, Signal::SIGKILL).unwrap();
-    }
+    others[1].lose_power();
     await_true("a mail without a quorum", || Ok(post.with(&text) > 0)).unwrap();
     await_true("a request without a quorum", || Ok(site.with(&text) > 0)).unwrap();
 }

@@ -1,6 +1,5 @@
 //! An isolated server reports its own state accurately, and marks its view of the others as stale.
 
-use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 use tasuki_tests::{
     hosts::{GROUP, await_true},
@@ -19,10 +18,7 @@ fn an_isolated_server_does_not_show_stopped_resources_as_online() {
     assert!(ask(&["group", "status"]).status.success());
 
     for server in &trio.servers[1..] {
-        let node = server.node();
-        for pid in server.guard().into_iter().chain(node) {
-            kill(pid, Signal::SIGKILL).unwrap();
-        }
+        server.lose_power();
     }
     await_true("word that the group has stopped", || {
         let output = ask(&["--json", "group", "status", GROUP]);

@@ -2,7 +2,6 @@
 
 use std::{fs, net::TcpStream, os::unix::fs::PermissionsExt as _, path::Path};
 
-use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 use tasuki_tests::{
     hosts::{GROUP, await_true},
@@ -48,14 +47,6 @@ fn json(server: &Server, args: &[&str]) -> Value {
 fn epoch(server: &Server) -> u64 {
     let key = format!("groups/{GROUP}/ownership");
     json(server, &["registry", "get", &key])["value"]["epoch"].as_u64().unwrap()
-}
-
-/// Simulates a power loss by killing the guard and the node at once.
-fn lose(server: &mut Server) {
-    for pid in server.guard().into_iter().chain(server.node()) {
-        kill(pid, Signal::SIGKILL).unwrap();
-    }
-    server.stop().unwrap();
 }
 
 #[test]
@@ -112,11 +103,14 @@ fn desired_state_is_restored_on_a_running_cluster_and_after_total_loss() {
     let from = ["cluster", "recover", "--from", file, "--server", "kiki", "--lost-are-off", "lala,mimi"];
     refused(&new, &from, &["TSK-1209", "kiki at", "lala at"]);
     for server in &mut trio.servers {
-        lose(server);
+        server.lose_power();
+        server.stop().unwrap();
     }
     // A killed node keeps listening until its last thread has exited, which can be after its guard.
     let listens = |server| TcpStream::connect((trio.subnet.address(server), 29001)).is_ok();
     await_true("the end of the nodes", || Ok(!(0..3).any(listens))).unwrap();
+    // Otherwise the old service would answer in place of the new one.
+    await_true("the end of the lost service", || Ok(!is_served())).unwrap();
     refused(&new, &from[..4], &["--server", "kiki, lala, mimi"]);
     refused(&new, &from[..6], &["TSK-1210", "lala,mimi"]);
     assert!(!new.data().join("identity").exists());

@@ -188,12 +188,7 @@ fn an_operator_builds_breaks_and_rolls_back_dependent_resources() {
     assert!(must(&trio, &["plan", "--matrix"]).contains(&lost));
     if lost != SERVERS[0] {
         let at = SERVERS.iter().position(|server| *server == lost).unwrap();
-        let victim = &trio.servers[at];
-        let (guard, node) = (victim.guard().unwrap(), victim.node());
-        kill(guard, Signal::SIGKILL).unwrap();
-        if let Some(node) = node {
-            let _ = kill(node, Signal::SIGKILL);
-        }
+        trio.servers[at].lose_power();
         await_true("db runs where the plan said", || {
             Ok(instances(&trio, "db") == [format!("ONLINE on {expected}")])
         })
@@ -301,11 +296,7 @@ fn pools_are_filled_again_and_a_monitor_has_a_resource_restarted() {
 
     // The server of the pool is lost: the pool gets the other one, and the resource follows it.
     let victim = trio.servers.iter().find(|server| server.name() == first).unwrap();
-    let node = victim.node();
-    kill(victim.guard().unwrap(), Signal::SIGKILL).unwrap();
-    if let Some(node) = node {
-        let _ = kill(node, Signal::SIGKILL);
-    }
+    victim.lose_power();
     let other = if first == "lala" { "mimi" } else { "lala" };
     await_true("the pool is filled again", || Ok(running(&trio) == [other.to_owned()])).unwrap();
     let why = must(&trio, &["explain", "front-end"]);

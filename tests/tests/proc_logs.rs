@@ -3,7 +3,6 @@
 
 use std::{fs, process::Command};
 
-use nix::sys::signal::{Signal, kill};
 use tasuki_tests::process::{Trio, succeeded, web};
 
 #[test]
@@ -11,10 +10,7 @@ fn one_command_brings_the_logs_of_all_servers() {
     let mut trio = Trio::new().unwrap();
     let config = trio.subnet.config("logs", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
-    let lost = &trio.servers[2];
-    for pid in lost.guard().into_iter().chain(lost.node()) {
-        kill(pid, Signal::SIGKILL).unwrap();
-    }
+    trio.servers[2].lose_power();
     let archive = trio.folder().join("all.tar.gz");
     let archive_path = archive.display().to_string();
     let output =

@@ -8,10 +8,7 @@ use std::{
     process::Output,
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::unistd::Pid;
 use serde_json::Value;
 use tasuki_proto::v1::ServerState;
 use tasuki_tests::{
@@ -95,12 +92,6 @@ fn service(server: &Server) -> Option<Pid> {
     None
 }
 
-/// Simulates a power loss by killing the guard and the node at once.
-fn lose(server: &mut Server) {
-    kill(server.guard().unwrap(), Signal::SIGKILL).unwrap();
-    server.stop().unwrap();
-}
-
 #[test]
 fn servers_come_and_go_and_the_service_runs_on() {
     let mut trio = Trio::new().unwrap();
@@ -138,7 +129,8 @@ fn servers_come_and_go_and_the_service_runs_on() {
     succeeded(&ask_with_the_key_of(&trio, &trio.servers[2])).unwrap();
 
     // A dead voter's vote goes to the learner.
-    lose(&mut trio.servers[2]);
+    trio.servers[2].lose_power();
+    trio.servers[2].stop().unwrap();
     await_true("nana votes for mimi", || Ok(voters(&trio) == ["kiki", "lala", "nana"])).unwrap();
 
     // Removal needs confirmation, must come from another server, and needs the server to be down.

@@ -11,7 +11,6 @@ use std::{
     thread,
 };
 
-use nix::sys::signal::{Signal, kill};
 use opentelemetry_proto::tonic::{
     collector::trace::v1::ExportTraceServiceRequest, common::v1::any_value::Value::StringValue,
 };
@@ -67,13 +66,6 @@ fn metrics_in(text: &str) -> BTreeSet<&str> {
 fn sum(text: &str, name: &str, label: &str) -> f64 {
     let lines = text.lines().filter(|line| line.starts_with(&format!("{name}{{")) && line.contains(label));
     lines.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
-}
-
-fn power_off(server: &mut Server) {
-    for pid in server.guard().into_iter().chain(server.node()) {
-        let _ended_with_its_guard = kill(pid, Signal::SIGKILL);
-    }
-    server.stop().unwrap();
 }
 
 /// A collector's address, and the requests that it decodes.
@@ -179,7 +171,6 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
         "[[monitor]]\nname = \"port\"\ntype = \"exec\"\ncommand = \"/bin/true\"\ntarget = \"address\"\n\
          timing = \"while_active\"\ninterval = \"1s\"\ntimeout = \"60s\"\nrecovery = {{ target = \"{GROUP}\" }}\n"
     );
-    // The group has no program, which would outlive a killed guard and keep its port from the next owner.
     let config = trio.subnet.config("watched", &monitor);
     trio.found_all(&config).unwrap();
     assert!(TcpStream::connect(targets[0]).is_err(), "off by default");
@@ -224,7 +215,8 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
         Ok(trio.servers.iter().position(|server| sum(&text, "tasuki_group_state", &owns(server)) > 0.0))
     });
     let (lost, next, last) = owner.map(|owner| (owner, (owner + 1) % 3, (owner + 2) % 3)).unwrap();
-    power_off(&mut trio.servers[lost]);
+    trio.servers[lost].lose_power();
+    trio.servers[lost].stop().unwrap();
     let lost_name = trio.servers[lost].name().to_owned();
     prometheus.await_alert("TasukiServerLost", &format!("member=\"{lost_name}\""));
     prometheus.await_alert("TasukiNoRedundancy", "");
@@ -257,7 +249,8 @@ fn a_lost_server_and_a_lost_quorum_fire_the_rules_and_the_failover_is_traced() {
     } else {
         next
     };
-    power_off(&mut trio.servers[owner]);
+    trio.servers[owner].lose_power();
+    trio.servers[owner].stop().unwrap();
     prometheus.await_alert("TasukiNoQuorum", "cluster=\"watched\"");
     prometheus.await_result("max(tasuki_raft_has_leader) == 0");
     prometheus.await_result(&format!("max(tasuki_group_state{{group=\"{GROUP}\",state=\"online\"}}) == 0"));

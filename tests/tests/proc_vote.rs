@@ -9,17 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use serde_json::Value;
 use tasuki_core::{ids::Lineage, time::WallTime};
 use tasuki_storage::votes::{FileInspection, Overwrite, Owner, create, examine};
 use tasuki_tests::{
     client::{Client, Pace},
     hosts::{LIMIT, await_some, await_true},
-    process::{Server, Trio, children, succeeded, web},
+    process::{Server, Trio, succeeded, web},
 };
 
 fn run_cli(server: &Server, args: &[&str]) -> Output {
@@ -155,22 +151,6 @@ fn voting_files_of_a_running_cluster() {
     trio.await_whole().unwrap();
 }
 
-/// Simulates a power loss by killing all of a server's processes.
-fn lose_power(server: &Server) {
-    let mut all = vec![server.guard().unwrap()];
-    let mut next = 0;
-    while let Some(pid) = all.get(next).copied() {
-        all.extend(children(pid).into_iter().map(|(pid, _)| pid));
-        next += 1;
-    }
-    // Stop them first, so that none restarts another.
-    for signal in [Signal::SIGSTOP, Signal::SIGKILL] {
-        for pid in &all {
-            let _gone = kill(Pid::from_raw(pid.as_raw()), signal);
-        }
-    }
-}
-
 /// Waits until the registry shows that the record is in this file and names both servers.
 fn until_noted(server: &Server, file: &Path) {
     await_true("the record names both", || {
@@ -227,7 +207,7 @@ fn r14_of_two_servers_with_a_voting_file_the_survivor_goes_on_alone_and_takes_th
     let before = client.wait_for(LIMIT, |_| true).unwrap().outcome.unwrap();
     let lost = trio.servers.iter().position(|server| server.name() == before.server).unwrap();
     let began = Instant::now();
-    lose_power(&trio.servers[lost]);
+    trio.servers[lost].lose_power();
     client.wait_for(LIMIT, |answer| answer.server != before.server).expect("the survivor answers");
     println!("the survivor answers {:?} after its peer lost power", began.elapsed());
     println!("{} of its answers failed", client.finish().failed());

@@ -8,7 +8,6 @@ use std::{
     process::{Child, Command},
 };
 
-use nix::sys::signal::{Signal, kill};
 use tasuki_tests::{
     browser::Browser,
     hosts::await_some,
@@ -24,9 +23,7 @@ fn log_in(browser: &Browser, trio: &Trio) -> String {
 
 fn kill_on_request(server: &Server, line: &str, browsing: &mut Child) {
     if line == "now its server dies" {
-        for pid in server.guard().into_iter().chain(server.node()) {
-            kill(pid, Signal::SIGKILL).unwrap();
-        }
+        server.lose_power();
         writeln!(browsing.stdin.as_mut().unwrap(), "dead").unwrap();
     }
 }
