@@ -15,7 +15,6 @@ pub mod cli {
     pub use tasuki_cli::{compat as faces, *};
     pub use tasuki_render as render;
 
-    #[must_use]
     pub fn run(options: args::Options, noun: args::AdminCommand) -> ExitCode {
         tasuki_cli::run(options, noun, crate::config_builder::run)
     }
@@ -23,7 +22,6 @@ pub mod cli {
     pub mod witness {
         use tasuki_cli::args::{Options, WitnessArgs};
 
-        #[must_use]
         pub fn run(options: &Options, arguments: WitnessArgs) -> super::ExitCode {
             tasuki_cli::witness::run(options, arguments, crate::witness::run)
         }

@@ -10,7 +10,6 @@ use tasuki_cli::output::Output;
 use tasuki_web::builder::standalone::StandaloneBuilder;
 
 /// Prints the link to the builder, and serves it until the program ends.
-#[must_use]
 pub fn run(out: Output, file: PathBuf, port: u16) -> LocalBoxFuture<'static, Result<(), AppError>> {
     Box::pin(serve(out, file, port))
 }

@@ -105,7 +105,6 @@ pub enum NodeError {
 }
 
 /// `tasuki node`: runs until the guard ends it. Must be called before there is a second thread.
-#[must_use]
 pub fn run(data: &Path, run: &Path) -> ExitCode {
     if let Err(error) = guard::die_with_parent() {
         eprintln!("{error}");

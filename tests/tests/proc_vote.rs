@@ -42,7 +42,7 @@ fn until_online(server: &Server, count: usize) -> Vec<Value> {
     await_some("all voting files are online", || {
         let files = shown(server, "list");
         let online = files.iter().all(|file| file["online"] == true && file["last_millis"].is_u64());
-        Ok(Some(files.clone()).filter(|_| online && files.len() == count))
+        Ok((online && files.len() == count).then(|| files.clone()))
     })
     .unwrap()
 }

@@ -73,7 +73,7 @@ fn kind(number: u8, [a, b, c]: [bool; 3]) -> StartKind {
 /// An earlier resource, by number or type, so that there is no cycle.
 fn named(index: usize, on: usize, by_type: bool) -> Option<DependencyTarget> {
     let by_name = (on < index).then(|| DependencyTarget::Resource(ResourceName::new(format!("r{on}"))));
-    if by_type { Some(DependencyTarget::Type(TYPES[on % 3].into())).filter(|_| index > 2) } else { by_name }
+    if by_type { (index > 2).then(|| DependencyTarget::Type(TYPES[on % 3].into())) } else { by_name }
 }
 
 fn config(units: &[Unit]) -> ClusterConfig {

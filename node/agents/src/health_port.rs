@@ -9,7 +9,6 @@ mod owner;
 mod standby;
 
 use std::{
-    convert::Infallible,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::PathBuf,
@@ -147,10 +146,10 @@ impl Agent for HealthPorts {
 }
 
 /// Answers HTTP probes on all addresses, with 200 while `is_healthy`. Waits for a port that is in use.
-pub async fn answer_probes(port: u16, is_healthy: impl Fn() -> bool + Clone + Send + 'static) -> Infallible {
+pub async fn answer_probes(port: u16, is_healthy: impl Fn() -> bool + Clone + Send + 'static) -> ! {
     loop {
         if let Ok(listener) = http::listen(HealthPortConfig::new(port, None, true)) {
-            return http::serve(listener, move |_| http::Answer::plain(is_healthy())).await;
+            http::serve(listener, move |_| http::Answer::plain(is_healthy())).await
         }
         sleep(CLOSE_TIMEOUT).await;
     }

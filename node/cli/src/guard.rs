@@ -31,7 +31,6 @@ pub fn runtime_dir(data: &Path, given: Option<&Path>) -> PathBuf {
 }
 
 /// Runs the guard until this server leaves.
-#[must_use]
 pub fn run(options: &Options, arguments: &GuardArgs) -> ExitCode {
     log::without_waiting();
     let data = &options.data;

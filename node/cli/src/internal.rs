@@ -104,7 +104,6 @@ impl Admin {
     }
 
     /// Runs the command, and returns the exit code.
-    #[must_use]
     pub fn run(self, options: Options, builder: ConfigBuilder) -> ExitCode {
         let Self { action, force } = self;
         run_command(options, builder, action.shows_staleness(), async |context| {

@@ -156,13 +156,11 @@ impl Context {
 }
 
 /// Runs a command and returns the exit code.
-#[must_use]
 pub fn run(options: Options, noun: AdminCommand, builder: ConfigBuilder) -> ExitCode {
     run_parsed(options, noun, &ArgMatches::default(), builder)
 }
 
 /// Like [`run`], with the flags in `matches` that `noun` has no field for.
-#[must_use]
 pub fn run_parsed(
     options: Options,
     noun: AdminCommand,

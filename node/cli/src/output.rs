@@ -125,7 +125,6 @@ impl Output {
     }
 
     /// Prints an error and returns its exit code.
-    #[must_use]
     pub fn fail(&self, error: &AppError) -> ExitCode {
         if self.json {
             eprintln!("{}", escaped_json(&error_json(error).to_string()));

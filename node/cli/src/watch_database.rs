@@ -31,7 +31,6 @@ use super::{
 };
 
 /// Runs a watcher, or stops one.
-#[must_use]
 pub fn run(options: &Options, arguments: WatchDatabaseArgs) -> ExitCode {
     let out = Output::new(options.json, options.color);
     let done = match arguments.stop {

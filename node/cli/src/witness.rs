@@ -25,7 +25,6 @@ use super::{
 };
 
 /// Runs the witness, or the given subcommand.
-#[must_use]
 pub fn run(options: &Options, arguments: WitnessArgs, serve: fn(&WitnessDirectory) -> ExitCode) -> ExitCode {
     let out = Output::of(options);
     let dir = if options.data == Path::new("/var/lib/tasuki") {

@@ -20,9 +20,7 @@ use tokio_rustls::{
             WebPkiServerVerifier,
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         },
-        crypto::{
-            CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature,
-        },
+        crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
         pki_types::{CertificateDer, ServerName as TlsName, TrustAnchor, UnixTime},
     },
 };
@@ -70,8 +68,8 @@ pub async fn verify_authority(
     let no_answer = |why: String| IdentityError::NoAnswer { address: address.to_string(), why };
     let verifier = Arc::new(TokenVerifier {
         token: token.clone(),
-        algorithms: ring::default_provider().signature_verification_algorithms,
-        provider: Arc::new(ring::default_provider()),
+        algorithms: crate::tls::provider().signature_verification_algorithms,
+        provider: Arc::new(crate::tls::provider()),
         found: Mutex::new(None),
         rejection: Mutex::new(None),
     });

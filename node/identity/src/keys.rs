@@ -25,7 +25,7 @@ use super::{
     member_verifier::MemberVerifier,
     pki::{self, Pki},
     renewal::PendingRenewal,
-    tls::install_provider,
+    tls::provider,
 };
 
 /// The current key sets, with the verifiers derived from them.
@@ -41,7 +41,6 @@ pub struct KeyRing {
 
 impl KeyRing {
     pub fn new(held: MemberKeySets<Arc<Pki>>) -> Result<Self, IdentityError> {
-        install_provider();
         let wrong = |error: &dyn fmt::Display| IdentityError::Crypto(error.to_string());
         let mut authorities = RootCertStore::empty();
         for pki in held.trusted() {
@@ -49,7 +48,9 @@ impl KeyRing {
                 authorities.add(certificate).map_err(|error| wrong(&error))?;
             }
         }
-        let signed = WebPkiClientVerifier::builder(Arc::new(authorities.clone())).build();
+        let signed =
+            WebPkiClientVerifier::builder_with_provider(Arc::new(authorities.clone()), provider().into())
+                .build();
         let used = held.used();
         let key = PrivateKeyDer::from_pem_slice(used.server_key.as_bytes()).map_err(|error| wrong(&error))?;
         let key = any_supported_type(&key).map_err(|error| wrong(&error))?;

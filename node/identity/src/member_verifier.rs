@@ -17,7 +17,7 @@ use super::{
     IdentityError, RevocationCheck,
     dates::fixed_verification_time,
     pki::key_fingerprint,
-    tls::{install_provider, server_domain},
+    tls::{install_provider, provider, server_domain},
 };
 
 /// Accepts the certificate of the expected server, ignoring its validity dates, unless the registry has
@@ -31,7 +31,8 @@ pub(super) struct MemberVerifier {
 impl MemberVerifier {
     pub fn of(authorities: RootCertStore, registered: RevocationCheck) -> Result<Self, IdentityError> {
         install_provider();
-        let signed = WebPkiServerVerifier::builder(Arc::new(authorities)).build();
+        let signed =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(authorities), provider().into()).build();
         let signed = signed.map_err(|error| IdentityError::Crypto(error.to_string()))?;
         Ok(Self { chain_verifier: signed, revocation: registered })
     }

@@ -36,6 +36,6 @@ fn decode_hex(hex: &str) -> Option<Vec<u8>> {
     if !digits.len().is_multiple_of(2) {
         return None;
     }
-    let pairs = digits.chunks_exact(2);
+    let pairs = digits.as_chunks::<2>().0.iter();
     pairs.map(|pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok()).collect()
 }

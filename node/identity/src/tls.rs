@@ -6,8 +6,8 @@ use tasuki_core::ids::ServerName;
 use tokio_rustls::rustls::{
     self,
     AlertDescription::{BadCertificate, CertificateExpired, DecryptError, UnknownCA},
-    CertificateError,
-    crypto::ring,
+    CertificateError, ConfigBuilder, WantsVerifier,
+    crypto::{CryptoProvider, ring},
     server::{NoServerSessionStorage, ResolvesServerCert},
 };
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity as PemIdentity};
@@ -24,17 +24,26 @@ pub fn server_domain(server: &ServerName) -> String {
     format!("{server}.server.tasuki")
 }
 
-/// Installs *ring* as the process's crypto provider. Without an explicit choice, rustls panics once a
-/// dependency links a second provider.
+/// The algorithms of all TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange; decision 002 says why it stays")]
+pub(super) fn provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
+/// Makes [`provider`] the default of the process, which tonic's clients use.
 pub(super) fn install_provider() {
     // An error means that a provider is already installed.
-    let _ = ring::default_provider().install_default();
+    let _ = provider().install_default();
+}
+
+fn server_builder() -> ConfigBuilder<rustls::ServerConfig, WantsVerifier> {
+    let builder = rustls::ServerConfig::builder_with_provider(provider().into());
+    builder.with_safe_default_protocol_versions().expect("ring supports the default versions of TLS")
 }
 
 /// A configuration for HTTPS, without client certificates.
 pub(super) fn web_config(certificate: Arc<dyn ResolvesServerCert>) -> Arc<rustls::ServerConfig> {
-    install_provider();
-    let mut config = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(certificate);
+    let mut config = server_builder().with_no_client_auth().with_cert_resolver(certificate);
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     Arc::new(config)
 }
@@ -66,8 +75,7 @@ impl Identity {
 
     /// Session resumption is off, so that every connection's certificate is verified.
     fn server_config_with(&self, clients: ClientVerifier) -> rustls::ServerConfig {
-        install_provider();
-        let config = rustls::ServerConfig::builder().with_client_cert_verifier(Arc::new(clients));
+        let config = server_builder().with_client_cert_verifier(Arc::new(clients));
         let mut config = config.with_cert_resolver(Arc::new(self.keys.clone()));
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;

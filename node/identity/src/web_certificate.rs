@@ -15,13 +15,12 @@ use serde::{Deserialize, Serialize};
 use tasuki_core::{registry::member_certificates::GOOD_FOR, time::WallTime};
 use tokio_rustls::rustls::{
     self,
-    crypto::ring,
     pki_types::{PrivateKeyDer, pem::PemObject as _},
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
 
-use super::{Identity, dates::not_after, directory::IdentityDirectory, pki, tls::install_provider};
+use super::{Identity, dates::not_after, directory::IdentityDirectory, pki, tls::provider};
 
 /// Keeps the issued certificate, so that a restart does not change the fingerprint that a browser has accepted.
 const ISSUED_FILE: &str = "web.json";
@@ -198,11 +197,10 @@ fn read(path: &Path, forbidden: u32) -> Result<String, String> {
 }
 
 fn certified_key(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, String> {
-    install_provider();
     let chain = pki::certificates(chain).map_err(|_| "the first file holds no certificate in PEM form")?;
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
         .map_err(|_| "the second file holds no unencrypted private key in PEM form")?;
-    match CertifiedKey::from_der(chain, key, &ring::default_provider()) {
+    match CertifiedKey::from_der(chain, key, &provider()) {
         Ok(certified) => Ok(Arc::new(certified)),
         Err(rustls::Error::InconsistentKeys(_)) => {
             Err("the key does not belong to the first certificate".to_owned())

@@ -29,7 +29,6 @@ pub const HELPER_COMMAND: &str = "__probe";
 
 /// Runs as a helper until the node exits. Standard input is a socket to the node. Must be called before a
 /// second thread exists.
-#[must_use]
 pub fn run_helper(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let unprivileged = arguments.next().is_none_or(|rights| rights != Rights::Node.as_argument());
     match prepare_process(unprivileged).and_then(serve) {

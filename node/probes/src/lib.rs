@@ -70,6 +70,7 @@ pub use post::template::{check_template, check_template_with_secret};
 pub use rights::Rights;
 pub use slots::BlockingSlots;
 pub use table::{Fault, PROBE_TYPES, ProbeType, probe_in_process, probe_type};
+pub use tls::crypto_provider;
 
 // Former names.
 #[doc(hidden)]

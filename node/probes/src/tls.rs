@@ -22,7 +22,7 @@ use tokio_rustls::{
             danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
             verify_server_cert_signed_by_trust_anchor, verify_server_name,
         },
-        crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key},
+        crypto::{CryptoProvider, WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key},
         pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime, pem::PemObject as _},
         server::ParsedCertificate,
     },
@@ -32,6 +32,13 @@ use crate::{
     slots::BlockingSlots,
     table::{Fault, key},
 };
+
+/// The algorithms of TLS connections to other programs.
+#[must_use]
+#[expect(deprecated, reason = "ring has no post-quantum key exchange; decision 002 says why it stays")]
+pub fn crypto_provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
 
 pub(crate) const CA: BuiltIn = key(
     "ca",
@@ -88,7 +95,7 @@ impl Connector {
         let what = format!("reading {}", ca.as_deref().unwrap_or("the system's certificates"));
         let loaded = slots.prepare(&what, limit, move || load_certificates(ca.as_deref())).await?;
         let (roots, pinned) = loaded.map_err(ProbeError::NotRun)?;
-        let provider = Arc::new(ring::default_provider());
+        let provider = crypto_provider();
         let algorithms = provider.signature_verification_algorithms;
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -23,7 +23,6 @@ pub(crate) use self::host::VolumeHost;
 
 /// `tasuki __mirror DATA RUN`: runs until the guard kills it. Must be called before there is a second thread.
 /// `start_log` returns a value that keeps the log running.
-#[must_use]
 pub fn run<T>(mut arguments: impl Iterator<Item = OsString>, start_log: impl FnOnce() -> T) -> ExitCode {
     let (Some(data), Some(run), Ok(())) = (arguments.next(), arguments.next(), guard::die_with_parent())
     else {
@@ -47,7 +46,7 @@ pub fn run<T>(mut arguments: impl Iterator<Item = OsString>, start_log: impl FnO
     ExitCode::FAILURE
 }
 
-fn serve(data: &Path, run: &Path) -> io::Result<std::convert::Infallible> {
+fn serve(data: &Path, run: &Path) -> io::Result<!> {
     let layout = Layout::open(data, run)?;
     // Freeing a large block raises glibc's thresholds for returning memory to the kernel (mallopt(3)). Each frame of
     // 1 MiB would otherwise fault its pages in again.

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     fs, io,
     os::unix::fs::PermissionsExt as _,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -55,7 +54,7 @@ struct Replica {
     reporter: Option<Arc<Reporter>>,
 }
 
-pub async fn serve(layout: Layout) -> io::Result<Infallible> {
+pub async fn serve(layout: Layout) -> io::Result<!> {
     let socket = layout.mirror_socket();
     let server = Arc::new(Server {
         layout,

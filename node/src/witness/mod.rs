@@ -65,7 +65,6 @@ struct StopRequests {
 
 /// Serves every cluster in the directory until a signal. SIGTERM lets a cluster that has no quorum without this witness
 /// stop its groups first. SIGINT, or a second SIGTERM, does not wait.
-#[must_use]
 pub fn run(dir: &WitnessDirectory) -> ExitCode {
     // A witness shares its machine with other work, and a server that has lost its peer needs it for every lease.
     let runtime = tokio::runtime::Builder::new_multi_thread()

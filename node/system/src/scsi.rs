@@ -97,7 +97,7 @@ fn parameters(own: u64, other: u64, through_power_loss: bool) -> [u8; OUT_LENGTH
 /// The registered keys. A key appears once per path.
 pub(crate) fn keys(disk: &mut impl Disk) -> Result<Vec<u64>, ScsiError> {
     let answer = reserve_in(disk, ReserveInAction::Keys)?;
-    Ok(answer.chunks_exact(8).map(be_u64).collect())
+    Ok(answer.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect())
 }
 
 /// The current reservation, if any.

@@ -15,7 +15,6 @@ use nix::{
 pub const HELD_COMMAND: &str = "__held";
 
 /// Executes the command that `arguments` name. On failure, returns the exit code that a shell would.
-#[must_use]
 pub fn exec_tethered(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let args: Vec<OsString> = arguments.collect();
     let [parent, program, arguments @ ..] = args.as_slice() else { return ExitCode::from(2) };

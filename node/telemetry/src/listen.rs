@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     net::SocketAddr,
     pin::pin,
     sync::Arc,
@@ -109,7 +108,7 @@ async fn accept<F>(
         let text = text.clone();
         let service = service_fn(move |request: Request<Incoming>| {
             let answer = answer(request.method().clone(), request.uri().path() == "/metrics", text());
-            async move { Ok::<_, Infallible>(answer.await) }
+            async move { Ok::<_, !>(answer.await) }
         });
         let mut builder = Builder::new(TokioExecutor::new()).http1_only();
         builder.http1().keep_alive(false).max_buf_size(MAX_REQUEST_BYTES);

@@ -281,6 +281,7 @@ fn certificates(dir: &std::path::Path) -> Arc<ServerConfig> {
     fs::write(dir.join("client-key.pem"), client_key.serialize_pem()).unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(authority_certificate.der().to_vec())).unwrap();
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange; decision 002 says why it stays")]
     let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
     let verifier =
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone()).build().unwrap();

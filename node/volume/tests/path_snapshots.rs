@@ -96,7 +96,7 @@ fn r53_a_snapshot_under_writes_has_the_data_no_later_than_its_log() {
         let (pairs, handles) = group().await;
         let (secondary, committed) = (&pairs[0].up(1).volume, std::sync::atomic::AtomicU64::new(0));
         let writer = async {
-            for number in 1_u64.. {
+            for number in 1..u64::MAX {
                 for handle in &handles {
                     write(handle, EXTENT, number.to_le_bytes().repeat(512)).await.unwrap();
                 }

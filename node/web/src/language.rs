@@ -174,7 +174,7 @@ fn preferred(headers: &HeaderMap) -> Option<Language> {
     let known = header_items(headers, header::ACCEPT_LANGUAGE, ',').filter_map(|item| {
         let (tag, weight) = item.split_once(';').unwrap_or((item, "q=1"));
         let weight: f32 = weight.trim().strip_prefix("q=")?.parse().ok()?;
-        Some((Language::from_tag(tag)?, weight)).filter(|_| weight > 0.0)
+        (weight > 0.0).then_some((Language::from_tag(tag)?, weight))
     });
     known.min_by(|one, other| other.1.total_cmp(&one.1)).map(|(language, _)| language)
 }

@@ -138,7 +138,7 @@ async fn serve_connection(web: Web, conn: LimitedConnection, slots: ConnectionSl
                 request.extensions_mut().insert(ClientAddress(client_addr.ip()));
             }
             let web = web.clone();
-            async move { Ok::<_, std::convert::Infallible>(web.answer(request).await) }
+            async move { Ok::<_, !>(web.answer(request).await) }
         }));
     let mut builder = Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(CLIENT_TIMEOUT);

@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    convert::Infallible,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     sync::Arc,
     time::Duration,
@@ -102,7 +101,7 @@ pub fn follow(web: Web, session: Session, page: &str, host: &str) -> Body {
         Some((sse_event("here", ""), ()))
     });
     let here = here.take_until(over.cancelled_owned());
-    Body::from_stream(stream::select(events, here).map(Ok::<_, Infallible>))
+    Body::from_stream(stream::select(events, here).map(Ok::<_, !>))
 }
 
 impl PageStream {

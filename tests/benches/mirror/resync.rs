@@ -48,7 +48,7 @@ impl Bench {
             let mut state = 1_u64;
             let writes = (0..megabytes).map(|at| {
                 let mut bytes = vec![7; 1 << 20];
-                for chunk in bytes.chunks_exact_mut(16) {
+                for chunk in bytes.as_chunks_mut::<16>().0 {
                     state ^= state << 13;
                     state ^= state >> 7;
                     state ^= state << 17;

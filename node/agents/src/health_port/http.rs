@@ -1,6 +1,6 @@
 //! Answers a load balancer's probes: one request for each connection.
 
-use std::{collections::VecDeque, convert::Infallible, io, time::Duration};
+use std::{collections::VecDeque, io, time::Duration};
 
 use tasuki_core::{internal::patroni_paths::Member, types::HealthPortConfig};
 use tokio::{
@@ -47,7 +47,7 @@ pub(super) fn listen(port: HealthPortConfig) -> io::Result<TcpListener> {
 pub(super) async fn serve(
     listener: TcpListener,
     decide: impl Fn(&str) -> Answer + Clone + Send + 'static,
-) -> Infallible {
+) -> ! {
     let mut connections: VecDeque<AbortOnDropHandle<()>> = VecDeque::new();
     loop {
         let Ok((stream, _)) = listener.accept().await else {

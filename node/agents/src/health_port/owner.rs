@@ -2,7 +2,6 @@
 //! claiming the group even if both the node and the guard are dead or hung.
 
 use std::{
-    convert::Infallible,
     ffi::OsString,
     io::{self, Write as _},
     path::{Path, PathBuf},
@@ -60,7 +59,7 @@ fn parse(arguments: impl Iterator<Item = OsString>) -> Option<(HealthPortConfig,
 
 /// Serves until it is killed.
 pub fn serve_health_port(arguments: impl Iterator<Item = OsString>) -> ExitCode {
-    let run = || -> io::Result<Infallible> {
+    let run = || -> io::Result<!> {
         let (port, lease, closed) = parse(arguments).ok_or(io::ErrorKind::InvalidInput)?;
         tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -72,7 +71,7 @@ pub fn serve_health_port(arguments: impl Iterator<Item = OsString>) -> ExitCode 
     ExitCode::FAILURE
 }
 
-async fn serve(port: HealthPortConfig, lease: LeaseReader, closed: PathBuf) -> io::Result<Infallible> {
+async fn serve(port: HealthPortConfig, lease: LeaseReader, closed: PathBuf) -> io::Result<!> {
     let (lease, standby) = (Arc::new(lease), closed::standby_marker(&closed));
     // A read that a renewal has torn counts as no lease.
     let is_serving = move || (lease.is_valid() || lease.is_valid()) && !closed.exists();

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -24,7 +23,7 @@ pub(super) struct Standby(Arc<Mutex<Listeners>>);
 
 #[derive(Default)]
 struct Listeners {
-    serving: BTreeMap<HealthPortConfig, AbortOnDropHandle<Infallible>>,
+    serving: BTreeMap<HealthPortConfig, AbortOnDropHandle<!>>,
     /// The ports whose owner's process is starting.
     reserved: BTreeSet<HealthPortConfig>,
 }

@@ -1,6 +1,6 @@
 //! Stops a service and whatever would start it again, and hands it back to systemd.
 
-use std::{convert::Infallible, fmt::Display, future::pending, time::Duration};
+use std::{fmt::Display, future::pending, time::Duration};
 
 use tasuki_actors::ports::AgentError;
 use tasuki_core::{
@@ -166,7 +166,7 @@ impl Services {
     ///
     /// A unit such as `docker.service` is ordered before Tasuki through `tasuki-dependencies.target` too. That ordering
     /// cannot be lifted, so a stop that has not begun after a while ignores all ordering.
-    async fn unblock_at_shutdown(&self, seen: &UnitStatus, until: Instant) -> Result<Infallible, AgentError> {
+    async fn unblock_at_shutdown(&self, seen: &UnitStatus, until: Instant) -> Result<!, AgentError> {
         let unit = &seen.unit.id;
         if self.drop_ins.written_at(unit).is_some() {
             while !self.bus.has_job(OWN_UNIT).await.unwrap_or(false) {

@@ -40,7 +40,6 @@ use crate::{
 };
 
 /// Runs `tasuki lab …`.
-#[must_use]
 pub fn run(options: &Options, arguments: LabArgs) -> ExitCode {
     let out = Output::of(options);
     match perform(out, arguments) {

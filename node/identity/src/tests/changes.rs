@@ -196,7 +196,9 @@ async fn resumption_succeeds(server: Arc<tokio_rustls::rustls::ServerConfig>, la
     authorities.add(pki::certificates(&lala.ca_pem()).unwrap().remove(0)).unwrap();
     let used = lala.active_pki();
     let key = rustls::pki_types::pem::PemObject::from_pem_slice(used.server_key.as_bytes()).unwrap();
-    let client = rustls::ClientConfig::builder()
+    let client = rustls::ClientConfig::builder_with_provider(crate::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_root_certificates(authorities)
         .with_client_auth_cert(pki::certificates(&used.server_pem).unwrap(), key)
         .unwrap();

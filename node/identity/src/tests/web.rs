@@ -25,7 +25,11 @@ async fn accepted(web: &Arc<WebCertificate>, ca_pem: &str, name: &str) -> Option
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(pki::certificates(ca_pem).unwrap());
     let acceptor = TlsAcceptor::from(web.clone().tls());
-    let client = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+    let client = rustls::ClientConfig::builder_with_provider(crate::tls::provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
     let (here, there) = tokio::io::duplex(1 << 16);
     let connecting = TlsConnector::from(Arc::new(client)).connect(name.to_owned().try_into().unwrap(), here);
     let (_server, client) = tokio::join!(acceptor.accept(there), connecting);

@@ -203,13 +203,13 @@ pub(crate) async fn sick(kind: &str, own: &[(&str, Value)]) {
 
 /// A TLS server side for the name `mock.example`, and the file of its self-signed certificate.
 pub(crate) fn tls_identity() -> (TlsAcceptor, tempfile::NamedTempFile) {
-    use tokio_rustls::rustls::{ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer};
+    use tokio_rustls::rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
     let key = rcgen::KeyPair::generate().unwrap();
     let certificate =
         rcgen::CertificateParams::new(["mock.example".to_owned()]).unwrap().self_signed(&key).unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, certificate.pem()).unwrap();
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ServerConfig::builder_with_provider(crate::crypto_provider())
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth()

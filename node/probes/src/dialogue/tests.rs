@@ -8,7 +8,6 @@ use tokio_rustls::{
     TlsAcceptor,
     rustls::{
         ServerConfig,
-        crypto::ring,
         pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
     },
 };
@@ -27,7 +26,7 @@ pub(crate) fn certified() -> (TlsAcceptor, String) {
     let key = KeyPair::generate().unwrap();
     let own = CertificateParams::new(vec!["shop.example".to_owned()]).unwrap();
     let own = own.signed_by(&key, &Issuer::new(params, authority_key)).unwrap();
-    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ServerConfig::builder_with_provider(crate::crypto_provider());
     let config = builder
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -37,7 +37,7 @@ async fn probe(shown: &Certificate, key: &KeyPair, ca: &Certificate, verify: &st
         let key =
             ring::sign::any_supported_type(&PrivatePkcs8KeyDer::from(key.serialize_der()).into()).unwrap();
         let certified = SingleCertAndKey::from(CertifiedKey::new(vec![shown.der().clone()], key));
-        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[version])
             .unwrap()
             .with_no_client_auth()

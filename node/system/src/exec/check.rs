@@ -254,7 +254,7 @@ async fn run_to_completion(
 }
 
 /// Reads for ever, so that the program never blocks on a full pipe.
-async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> std::convert::Infallible {
+async fn drain(output: &mut pipe::Receiver, printed: &mut OutputBuffer) -> ! {
     let mut buffer = [0; 1024];
     loop {
         match output.read(&mut buffer).await {

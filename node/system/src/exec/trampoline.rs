@@ -2,7 +2,6 @@
 //! switches user and executes the program. So the node runs no code between fork and exec.
 
 use std::{
-    convert::Infallible,
     ffi::{CString, OsString},
     fs::{self, File},
     io::Write,
@@ -112,7 +111,7 @@ fn parse(mut arguments: impl Iterator<Item = OsString>) -> Result<TrampolineArgs
     Err("no command".to_owned())
 }
 
-fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<Infallible, String> {
+fn exec_program(args: TrampolineArgs, report: &mut File) -> Result<!, String> {
     let failed = |step: &str, error: &dyn std::fmt::Display| format!("{step}: {error}");
     if let Some(command) = args.reaps {
         subreaper::reap(command, report);

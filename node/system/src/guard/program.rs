@@ -5,7 +5,6 @@
 //! `tasuki` itself runs the guard.
 
 use std::{
-    convert::Infallible,
     ffi::{CStr, CString, OsStr},
     fs::File,
     io::{self, Read as _, Seek as _, Write as _},
@@ -37,7 +36,6 @@ const PACKAGED_DIR: &str = "../lib/tasuki";
 const PROCESS_NAME: &CStr = c"tasuki";
 
 /// Runs the guard, in the smaller executable if possible. `tasuki` is the path of the running executable.
-#[must_use]
 pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
     let why = match exec_guard(&options, tasuki) {
         Ok(never) => match never {},
@@ -48,7 +46,6 @@ pub fn work(options: GuardOptions, tasuki: &Path) -> ExitCode {
 }
 
 /// The `main` of `tasuki-guard`: runs the guard with the options that `tasuki` passed, a trampoline or a subreaper.
-#[must_use]
 pub fn main() -> ExitCode {
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
@@ -107,7 +104,7 @@ pub(crate) fn path_of(executable: &File) -> String {
 }
 
 /// Executes `tasuki-guard`. Returns only on failure.
-fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<Infallible, String> {
+fn exec_guard(options: &GuardOptions, tasuki: &Path) -> Result<!, String> {
     let (path, file) = find_executable(tasuki)?;
     check_build(&path, &file)?;
     let failed = |error: io::Error| format!("{}: {error}", path.display());

@@ -92,11 +92,17 @@ mod kernel {
 
     nix::ioctl_read!(
         /// `WDIOC_GETSUPPORT`
-        watchdog_support, b'W', 0, Info
+        watchdog_support,
+        b'W',
+        0,
+        Info
     );
     nix::ioctl_readwrite!(
         /// `WDIOC_SETTIMEOUT`: takes seconds, answers with the seconds that are used.
-        watchdog_set_timeout, b'W', 6, i32
+        watchdog_set_timeout,
+        b'W',
+        6,
+        i32
     );
 
     pub(super) fn set_timeout(device: RawFd, mut seconds: i32) -> io::Result<i32> {

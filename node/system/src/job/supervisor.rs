@@ -67,7 +67,6 @@ impl Control {
 
 /// Runs the job and exits with the command's status, as a shell reports it. If the job had to be killed, the supervisor
 /// dies of SIGKILL too: to `tasuki lock` that looks the same whichever process did the killing.
-#[must_use]
 pub fn supervise(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let arguments: Vec<OsString> = arguments.collect();
     let Some((control, command)) = arguments.split_first() else { return ExitCode::from(2) };

@@ -347,7 +347,7 @@ impl Replay {
         if !(meta.offset..meta.offset + meta.size).contains(&offset) {
             return;
         }
-        for block in bytes.chunks_exact(BLOCK as usize) {
+        for block in bytes.as_chunks::<{ BLOCK as usize }>().0 {
             let full = self.course.is_full();
             match self.course.saw(block) {
                 Some(Block::Log { left }) => self.amid.evicting |= left > 0,

@@ -125,7 +125,7 @@ impl Line {
     }
 
     pub fn read(bytes: &[u8]) -> Self {
-        let mut words = bytes.chunks_exact(8).map(|word| u64::from_le_bytes(word.try_into().unwrap()));
+        let mut words = bytes.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         let mut word = || words.next().unwrap();
         Self { sequence: word(), flushed: word(), both: word(), both_flushed: word(), last_to_both: word() }
     }

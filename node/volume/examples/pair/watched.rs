@@ -62,9 +62,8 @@ impl MetadataStats {
             1 => Some(Block::Superblock),
             2 => {
                 let length = u32::from_le_bytes(bytes.get(48..52)?.try_into().ok()?) as usize;
-                let table = bytes.get(64..64 + length)?.chunks_exact(4);
-                let table: BTreeSet<u32> =
-                    table.map(|region| u32::from_le_bytes(region.try_into().unwrap())).collect();
+                let (table, _) = bytes.get(64..64 + length)?.as_chunks();
+                let table: BTreeSet<u32> = table.iter().copied().map(u32::from_le_bytes).collect();
                 let left = if table.is_empty() { 0 } else { self.table.difference(&table).count() };
                 self.logs += 1;
                 self.evictions += u64::from(left > 0 && self.is_full());

@@ -2,7 +2,6 @@
 //! scripts. A random token in the URL is the only access control.
 
 use std::{
-    convert::Infallible,
     fs,
     net::Ipv4Addr,
     path::{Path, PathBuf},
@@ -110,16 +109,12 @@ impl StandaloneBuilder {
                     continue;
                 };
                 let alone = alone.clone();
-                let answering =
-                    hyper_util::service::TowerToHyperService::new(tower::service_fn(move |request| {
+                let answering = hyper_util::service::TowerToHyperService::new(tower::service_fn(
+                    move |request| {
                         let alone = alone.clone();
-                        async move {
-                            Ok::<_, Infallible>(with_security_headers(
-                                alone.handle_request(request).await,
-                                "",
-                            ))
-                        }
-                    }));
+                        async move { Ok::<_, !>(with_security_headers(alone.handle_request(request).await, "")) }
+                    },
+                ));
                 tokio::spawn(async move {
                     let mut builder = Builder::new(TokioExecutor::new());
                     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);

@@ -112,10 +112,7 @@ fn to_bitmap(regions: &[u32], geometry: Geometry) -> Vec<u8> {
 
 fn regions_in(head: &Head, table: &[u8]) -> Vec<u32> {
     if head.kind == Kind::Log {
-        return table
-            .chunks_exact(4)
-            .filter_map(|region| Some(u32::from_le_bytes(region.try_into().ok()?)))
-            .collect();
+        return table.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect();
     }
     let bits = table.iter().flat_map(|byte| (0..8).map(move |bit| byte >> bit & 1 == 1));
     let first_of = |bit: u32| bit.saturating_mul(head.number);

@@ -166,10 +166,7 @@ impl Management {
                     vec![u8::MAX; PAYLOAD]
                 }
             };
-            let mut words: Vec<u64> = newest
-                .chunks_exact(8)
-                .filter_map(|word| Some(u64::from_le_bytes(word.try_into().ok()?)))
-                .collect();
+            let mut words: Vec<u64> = newest.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
             words.resize(WORDS_PER_PAGE, 0);
             found.words.extend(words);
         }

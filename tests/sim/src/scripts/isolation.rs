@@ -36,7 +36,7 @@ const POLL_MS: u64 = 20;
 /// Lets `data` wait for its server, as a group with a disk does, and adds an exempt group.
 pub fn configure(config: &mut ClusterConfig) {
     for (name, group) in &mut config.groups {
-        group.failover_delay = Some(DELAY).filter(|_| name.as_str() == "data");
+        group.failover_delay = (name.as_str() == "data").then_some(DELAY);
     }
     config.groups.extend([configuration::group(PINNED, vec![fake::name(0)])]);
 }

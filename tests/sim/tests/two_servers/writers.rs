@@ -24,7 +24,7 @@ impl Writers {
             let (node, acknowledged) = (cluster.node(&server)?, acknowledged.clone());
             let name = format!("{name}-{server}");
             Some(tokio::spawn(async move {
-                for n in 0_u32.. {
+                for n in 0..u32::MAX {
                     let id = format!("{name}-{n}");
                     let by = Author::Operator("test".into());
                     if node.propose(by, token(&id), None, Vec::new()).await.is_ok() {

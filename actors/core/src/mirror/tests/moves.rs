@@ -197,8 +197,8 @@ impl World {
         let sides = self.sides();
         let streams = (0..self.streams.len()).flat_map(|at| [Move::Hear(at), Move::Deliver(at)]);
         let mut list: Vec<Move> = streams.collect();
-        for side in 0..sides {
-            let Some(process) = &self.servers[side].process else { continue };
+        for (side, server) in self.servers.iter().enumerate().take(sides) {
+            let Some(process) = &server.process else { continue };
             let path = &process.path;
             for at in 0..path.flights.len() {
                 list.extend([Move::Answer(side, at), Move::Local(side, at), Move::Begin(side, at)]);

@@ -109,9 +109,9 @@ impl World {
         }
         let Some(process) = &mut server.process else { return false };
         let mut kept = false;
-        for peer in 0..sides {
-            kept |= !process.path.maps[peer].pages_changed().is_empty();
-            server.disk.keep(peer, &mut process.path.maps[peer]);
+        for (peer, map) in process.path.maps.iter_mut().enumerate().take(sides) {
+            kept |= !map.pages_changed().is_empty();
+            server.disk.keep(peer, map);
         }
         process.path.full &= !kept;
         kept

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -44,7 +43,7 @@ pub enum CheckResult {
 
 /// Checks immediately, then one interval after the end of each check. Never returns, even if there is no
 /// check.
-pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(CheckResult)) -> Infallible {
+pub async fn run(context: &Context, request: &ResourceRequest, report: impl Fn(CheckResult)) -> ! {
     run_after_start(context, request, &Mutex::default(), report).await
 }
 
@@ -54,10 +53,10 @@ pub(super) async fn run_after_start(
     request: &ResourceRequest,
     startup: &Mutex<Startup>,
     report: impl Fn(CheckResult),
-) -> Infallible {
+) -> ! {
     let programs = request.kind.programs(&request.resource, Call::Check);
-    let Some(exec) = programs else { return std::future::pending().await };
-    let Some(check) = &exec.check else { return std::future::pending().await };
+    let Some(exec) = programs else { std::future::pending().await };
+    let Some(check) = &exec.check else { std::future::pending().await };
     let probe = probe_request(&exec, check, &request.environment);
     let changes_role = || {
         request.kind.is_promotable() && context.state().changes_role(request.resource.as_str(), context.me())

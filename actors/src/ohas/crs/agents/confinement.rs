@@ -1,7 +1,6 @@
 //! Watches that a running resource's processes stay in its cgroup, where the guard can reach them.
 
 use std::{
-    convert::Infallible,
     sync::{Mutex, PoisonError},
     time::Duration,
 };
@@ -47,11 +46,11 @@ pub(super) async fn watch(
     drift: &LocalDrift,
     history: &Mutex<CgroupHistory>,
     restart: impl Fn(),
-) -> Infallible {
+) -> ! {
     let ResourceRequest { group, resource, kind, .. } = request;
     let has_processes = || context.ports.agent.has_processes(request);
     let Some(expected) = ExpectedProcesses::of(kind).filter(|_| has_processes().is_some()) else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     // A running resource keeps its configuration, but `only_configures` ends a finding at once.
     let is_exempt = || {

@@ -1,7 +1,7 @@
 //! Pre- and post-notifications for promotable agents. Notifies the local agent of operations on other
 //! instances, alongside its checks, and waits for the other agents to be notified before a local operation.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use tasuki_core::{
     group::notifications::{Notice, NotificationState, Operation, RoleChange, heard_name},
@@ -20,9 +20,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Never returns. Does nothing for a resource that is not promotable.
-pub async fn run(context: &Arc<Context>, request: &ResourceRequest) -> Infallible {
+pub async fn run(context: &Arc<Context>, request: &ResourceRequest) -> ! {
     if !request.kind.is_promotable() {
-        return std::future::pending().await;
+        std::future::pending().await
     }
     let resource = request.resource.as_str();
     let mut registry = context.registry.subscribe();
@@ -31,7 +31,7 @@ pub async fn run(context: &Arc<Context>, request: &ResourceRequest) -> Infallibl
         let state = registry.borrow_and_update().clone();
         let Some(notice) = heard.next(&state, resource, context.me()) else {
             if registry.changed().await.is_err() {
-                return std::future::pending().await;
+                std::future::pending().await
             }
             continue;
         };

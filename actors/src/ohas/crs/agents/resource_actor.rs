@@ -4,12 +4,9 @@
 //! the running resource. A restart loses these: the actor reports that it is ready, and the group actor
 //! repeats its request. Operations are idempotent, so nothing is started or stopped twice.
 
-use std::{
-    convert::Infallible,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+use std::sync::{
+    Arc, Mutex, PoisonError,
+    atomic::{AtomicBool, Ordering},
 };
 
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -284,8 +281,8 @@ fn emit_warnings(context: &Context, request: &ResourceRequest) {
 async fn watch_prerequisites(
     missing: Option<watch::Receiver<Option<String>>>,
     report: impl Fn(Outcome),
-) -> Infallible {
-    let Some(mut missing) = missing else { return std::future::pending().await };
+) -> ! {
+    let Some(mut missing) = missing else { std::future::pending().await };
     let mut reported = None;
     loop {
         let now = missing.borrow_and_update().clone();
@@ -294,7 +291,7 @@ async fn watch_prerequisites(
             report(Outcome::Missing(now));
         }
         if missing.changed().await.is_err() {
-            return std::future::pending().await;
+            std::future::pending().await
         }
     }
 }

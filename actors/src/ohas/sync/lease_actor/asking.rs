@@ -45,7 +45,7 @@ impl State {
 
     fn schedule_tick(&mut self, wait: Duration, now: Timestamp) {
         self.next_tick.set(Some(wait));
-        self.skippable_tick = Some(now + wait).filter(|_| self.grants_as_heartbeats);
+        self.skippable_tick = self.grants_as_heartbeats.then_some(now + wait);
     }
 
     /// After a renewal, skips the tick between two rounds if it would have nothing to do.

@@ -178,7 +178,8 @@ async fn wait(context: &Context, given: &ParsedArgs, volume: String) -> Result<E
         mirror::wait_until_up_to_date(context, &volume, WaitOptions { no_wait: false, wait: true, timeout })
             .await;
     if matches!(waited, Err(AppError::TookTooLong(_))) && given.has("-rcancel") {
-        mirror::perform(context, MirrorVerb::Stop { volume }).await?;
+        // The exit code is that of the wait, which has timed out.
+        let _ = mirror::perform(context, MirrorVerb::Stop { volume }).await?;
     }
     waited
 }

@@ -174,7 +174,7 @@ fn exchange(
         }
         let highest = out_of_band.highest_number().min(BLOCK_COUNT - 1);
         let blocks = disk.read(1, highest as usize)?;
-        for (number, block) in (1..).zip(blocks.chunks_exact(BLOCK)) {
+        for (number, block) in (1..).zip(blocks.as_chunks::<BLOCK>().0) {
             let Some(own) = out_of_band.own_number().filter(|own| *own != number) else { continue };
             match decode(block, number) {
                 Ok(datagrams) => {

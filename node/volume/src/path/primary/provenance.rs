@@ -1,7 +1,7 @@
 //! Keeps and compares the [write counters](tasuki_core::mirror::rollback), and has a replica on a
 //! [changed device](tasuki_core::mirror::changed_device) resynced or verified (R50). No write waits for any of this.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use tasuki_core::mirror::{
     changed_device::ChangedDevice,
@@ -60,7 +60,7 @@ impl Engine {
     }
 
     /// Raises the counters once the peer gets the writes, and then after writes and throughout a resync.
-    pub(super) async fn keep_counting(&self, slot: usize, session: &Session) -> Infallible {
+    pub(super) async fn keep_counting(&self, slot: usize, session: &Session) -> ! {
         let mut counted = None;
         while self.provenances(slot).is_some() {
             tokio::time::sleep(COUNT_INTERVAL).await;

@@ -45,9 +45,8 @@ pub fn of_now(bytes: &[u8], chunk: u32) -> Bytes {
 /// Whether there is nothing but zeroes.
 #[must_use]
 pub fn is_zero(bytes: &[u8]) -> bool {
-    let words = bytes.chunks_exact(16);
-    let rest = words.remainder().iter().all(|byte| *byte == 0);
-    rest && words.into_iter().all(|word| word == [0; 16])
+    let (words, rest) = bytes.as_chunks::<16>();
+    rest.iter().all(|byte| *byte == 0) && words.iter().all(|word| *word == [0; 16])
 }
 
 #[cfg(test)]

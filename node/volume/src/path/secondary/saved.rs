@@ -132,9 +132,11 @@ pub fn places_of(spans: &[(u64, u64)]) -> Bytes {
 
 /// Decodes spans from a frame; `None` if there are none.
 pub fn places_in(bytes: &[u8]) -> Option<Vec<(u64, u64)>> {
-    let number = |bytes: &[u8]| bytes.try_into().map(u64::from_le_bytes).ok();
-    let pairs = bytes.chunks_exact(16).map(|pair| Some((number(&pair[..8])?, number(&pair[8..])?)));
-    pairs.collect::<Option<Vec<_>>>().filter(|spans| !spans.is_empty())
+    let (numbers, _) = bytes.as_chunks();
+    let pairs = numbers.as_chunks().0.iter();
+    let spans: Vec<_> =
+        pairs.map(|&[first, second]| (u64::from_le_bytes(first), u64::from_le_bytes(second))).collect();
+    (!spans.is_empty()).then_some(spans)
 }
 
 /// The sorted union of two lists of spans.

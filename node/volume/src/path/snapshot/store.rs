@@ -170,9 +170,7 @@ impl Store {
             return Ok(());
         }
         let grow = |used: u64| Some(used + length).filter(|used| *used <= self.limit);
-        self.used
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow)
-            .map_err(|_| "its store is full")?;
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, grow).map_err(|_| "its store is full")?;
         lock(&self.checksums).extend((first..).zip(old.chunks(CHUNK as usize).map(checksum)));
         self.write_above_reserve(old, offset).await
     }

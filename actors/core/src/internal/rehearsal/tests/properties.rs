@@ -53,7 +53,7 @@ proptest! {
     fn a_request_is_answered_within_three_rounds(rounds in vec(findings(), 3..10)) {
         let mut cluster = Cluster::new(|_| {});
         let mut schedule = Schedule::new(Lane::Fencing);
-        for three in rounds.chunks_exact(3) {
+        for three in rounds.as_chunks::<3>().0 {
             cluster.0.operator(request(cluster.state()));
             cluster.publish(Lane::Resources, "lala", &Rehearsal::default());
             for findings in three {
