@@ -43,10 +43,10 @@ use tasuki_proto::v1 as wire;
 pub(crate) use self::health::missing;
 use self::{
     calls::Calls,
-    health::{missing_servers, not_at_home, online, unheard},
+    health::{missing_servers, not_at_home, unheard},
 };
 pub use self::{
-    health::is_only_jitter,
+    health::{is_only_jitter, online},
     make::{ClusterOptions, Groups, Version, build_for_benchmark, program, programs},
 };
 use crate::{

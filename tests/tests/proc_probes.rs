@@ -5,6 +5,7 @@ use std::{
     fs,
     io::{self, Read, Write},
     net::{SocketAddr, TcpListener},
+    path::Path,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -17,7 +18,7 @@ use nix::{
     unistd::{Pid, geteuid},
 };
 use tasuki_tests::{
-    hosts::{GROUP, await_some},
+    hosts::{GROUP, await_some, online},
     process::{Server, Trio, children, succeeded},
 };
 
@@ -120,11 +121,10 @@ fn the_web_server_response_is_shown_and_a_killed_helper_costs_nothing() {
     until(kiki, "Normal");
 }
 
-#[test]
-fn a_program_that_is_slow_to_answer_is_not_restarted_by_a_monitor_that_always_runs() {
-    let (site, dir) = (Site::open().unwrap(), tempfile::tempdir().unwrap());
+/// Starts a program that records its starts in `starts`, beside `neighbours`, with a monitor that always runs and that
+/// recovers `target`. Returns after a dozen failed checks.
+fn start_silent_program(site: &Site, starts: &Path, neighbours: &str, target: &str) -> Trio {
     site.set_response(SICK);
-    let starts = dir.path().join("starts");
     let service = format!(
         r#"
 [[group]]
@@ -135,13 +135,14 @@ name = "slow-app"
 type = "exec"
 start = ["sh", "-c", "echo started >>{}; exec sleep 100000"]
 wait = false
+{neighbours}
 
 [[monitor]]
 name = "shop"
 type = "http"
 url = "http://{}/health"
 interval = "200ms"
-recovery = {{ target = "slow", restarts = 1 }}
+recovery = {{ target = "{target}", restarts = 1 }}
 "#,
         starts.display(),
         site.at
@@ -151,11 +152,47 @@ recovery = {{ target = "slow", restarts = 1 }}
     await_some("the start", || Ok(starts.exists().then_some(()))).unwrap();
     let asked = site.asked();
     await_some("failed checks", || Ok((site.asked() > asked + 12).then_some(()))).unwrap();
+    trio
+}
+
+/// The program has started only once when it answers, and is restarted when it stops answering.
+fn assert_restart_only_after_an_answer(trio: &Trio, site: &Site, starts: &Path) {
+    await_some("the group online", || {
+        let groups = trio.calls.status(trio.servers[0].data())?.groups;
+        Ok(groups.into_iter().find(|group| group.name == "slow" && online(group)))
+    })
+    .unwrap();
     site.set_response(WELL);
     until(&trio.servers[0], "Normal");
-    assert_eq!(fs::read_to_string(&starts).unwrap(), "started\n");
+    assert_eq!(fs::read_to_string(starts).unwrap(), "started\n");
 
     site.set_response(SICK);
-    let is_restarted = || Ok((fs::read_to_string(&starts)?.lines().count() > 1).then_some(()));
+    let is_restarted = || Ok((fs::read_to_string(starts)?.lines().count() > 1).then_some(()));
     await_some("a restart, now that the program has answered", is_restarted).unwrap();
+}
+
+#[test]
+fn a_program_that_is_slow_to_answer_is_not_restarted_by_a_monitor_that_always_runs() {
+    let (site, dir) = (Site::open().unwrap(), tempfile::tempdir().unwrap());
+    let starts = dir.path().join("starts");
+    let trio = start_silent_program(&site, &starts, "", "slow");
+    assert_restart_only_after_an_answer(&trio, &site, &starts);
+}
+
+#[test]
+fn a_monitor_that_always_runs_restarts_no_program_while_the_rest_of_its_group_is_starting() {
+    let (site, dir) = (Site::open().unwrap(), tempfile::tempdir().unwrap());
+    let (starts, gate) = (dir.path().join("starts"), dir.path().join("gate"));
+    let neighbour = format!(
+        r#"
+[[group.resource]]
+name = "slower-neighbour"
+type = "exec"
+start = ["sh", "-c", "until [ -e {} ]; do sleep 0.1; done"]
+"#,
+        gate.display()
+    );
+    let trio = start_silent_program(&site, &starts, &neighbour, "slow-app");
+    fs::write(&gate, "").unwrap();
+    assert_restart_only_after_an_answer(&trio, &site, &starts);
 }

@@ -25,8 +25,10 @@ const GENERAL_CHECKS: [&str; 3] = ["exec", "disk", MULTI];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServiceState {
     Online,
-    /// It is starting, stopping or has failed, so it may or may not answer.
+    /// It is starting or stopping, so it may or may not answer.
     Changing,
+    /// A member of its group has failed. The other members may still run.
+    Failed,
     /// No server runs it.
     Stopped,
 }
@@ -34,10 +36,12 @@ pub enum ServiceState {
 /// The state of the service that a monitor checks from `server`. `Online` for any other monitor.
 #[must_use]
 pub fn service_state(state: &State, monitor: &MonitorConfig, server: &ServerName) -> ServiceState {
-    match group_of(state, monitor, server) {
-        Some((_, group)) if group.ownership.value.owner.is_none() => ServiceState::Stopped,
-        Some((_, group)) if online_report(group).is_none() => ServiceState::Changing,
-        _ => ServiceState::Online,
+    let Some((_, group)) = group_of(state, monitor, server) else { return ServiceState::Online };
+    match group.current_report().map(|report| report.value.state) {
+        _ if group.ownership.value.owner.is_none() => ServiceState::Stopped,
+        Some(GroupState::Online) => ServiceState::Online,
+        Some(GroupState::Error) => ServiceState::Failed,
+        _ => ServiceState::Changing,
     }
 }
 
@@ -157,6 +161,12 @@ impl Dependence {
 
     pub(super) fn needs_service(&self) -> bool {
         self.needs_service
+    }
+
+    /// Whether recovery has to wait for the end of the service's start. The group cannot decide that alone: a program
+    /// is up there before the registry shows the group online, and only then does the grace period begin.
+    pub(super) fn defers_recovery(&self) -> bool {
+        self.needs_service && self.service == ServiceState::Changing
     }
 
     pub(super) fn is_failure_expected(&self) -> bool {

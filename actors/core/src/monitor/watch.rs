@@ -19,9 +19,10 @@
 //!
 //! After a start of the target, failures do not count during its [grace period](super::startup).
 //!
-//! A monitor that always runs also checks [its service](super::checked_service) while that is stopped. What it has found
-//! then is forgotten when the service is online, and so is the failure of a probe that was still running. Its grace
-//! period begins at that moment. Neither applies to a monitor that has passed without the service.
+//! A monitor that always runs also checks [its service](super::checked_service) while that is stopped. While the service
+//! starts, a failure is reported but asks for no recovery. When the service is online, these failures are forgotten, and
+//! so is the failure of a probe that was still running. The grace period begins at that moment. None of this applies to
+//! a monitor that has passed without the service.
 //!
 //! An operator may suspend the monitor, which clears its failure, or inject a failure. An injected failure
 //! holds until the target is restarted, or for one `interval` and at least five seconds.
@@ -524,7 +525,11 @@ impl Watch {
                 self.consecutive_failures = self.consecutive_failures.saturating_add(1);
                 if self.consecutive_failures > self.retries {
                     self.cross_check_pending = false;
-                    self.mark_failed(detail, actions);
+                    if self.dependence.defers_recovery() {
+                        self.set_state(MonitorState::Error, &detail);
+                    } else {
+                        self.mark_failed(detail, actions);
+                    }
                 } else if self.cross_check_pending {
                     self.probe_now(now);
                 }

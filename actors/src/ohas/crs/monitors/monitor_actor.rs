@@ -206,6 +206,8 @@ impl Actor for MonitorActor {
             }
             WatchMsg::Answer(number, seen) if number == state.probe_number => {
                 state.is_probing = false;
+                // The message about the service's start may still be behind this one.
+                state.track_service(&state.context.state());
                 state.on_event(match seen {
                     ProbeOutcome::Judged(answer) => Event::Answer(answer),
                     ProbeOutcome::Doubtful(detail) => Event::Doubtful(detail),

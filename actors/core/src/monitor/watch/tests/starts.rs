@@ -105,6 +105,25 @@ fn what_a_monitor_finds_while_its_service_is_stopped_does_not_count_after_the_st
 }
 
 #[test]
+fn a_failure_asks_for_no_recovery_until_the_start_of_the_service_is_recorded() {
+    let mut watch = probing_always(script());
+    set_service(&mut watch, ServiceState::Changing, 30);
+    run_scenario(&mut watch, &[(31, bad(), "Error (exit code 1)", Some(36))]);
+    assert!(!recovers_at(&mut watch, 36));
+    set_service(&mut watch, ServiceState::Online, 37);
+    assert!(!recovers_at(&mut watch, 56) && recovers_at(&mut watch, 57));
+}
+
+#[test]
+fn a_failure_asks_for_recovery_while_another_member_of_the_group_has_failed() {
+    let mut watch = probing_always(script());
+    set_service(&mut watch, ServiceState::Changing, 30);
+    assert!(!recovers_at(&mut watch, 31));
+    set_service(&mut watch, ServiceState::Failed, 32);
+    assert!(recovers_at(&mut watch, 36));
+}
+
+#[test]
 fn only_a_check_of_a_protocol_has_a_grace_period_without_having_missed_its_service() {
     let http = TypedConfig { name: "http".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
     for (kind, has_grace) in [(MonitorKind::Look(http), true), (script(), false)] {
@@ -149,9 +168,10 @@ fn a_failure_stands_during_the_grace_period_of_the_restart_that_it_has_caused() 
     let http = TypedConfig { name: "http".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
     let mut watch = probing_always(MonitorKind::Look(http));
     run_scenario(&mut watch, &[(31, bad(), FAILED, Some(36))]);
-    for (service, second) in [(ServiceState::Changing, 32), (ServiceState::Online, 33)] {
+    for (service, second) in [(ServiceState::Changing, 32), (ServiceState::Online, 38)] {
         set_service(&mut watch, service, second);
+        assert!(!recovers_at(&mut watch, second + 4));
     }
-    assert!(!recovers_at(&mut watch, 50));
-    assert!(watch.state() == MonitorState::Error && recovers_at(&mut watch, 53));
+    assert!(!recovers_at(&mut watch, 57));
+    assert!(watch.state() == MonitorState::Error && recovers_at(&mut watch, 58));
 }
