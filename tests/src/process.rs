@@ -375,19 +375,19 @@ pub fn succeeded(output: &Output) -> io::Result<String> {
     }
 }
 
+/// The file at `path` in the directory of this build's profile, such as `target/debug`. How far below that directory
+/// the running program lies is up to Cargo.
+pub(crate) fn built_file(path: &str) -> Option<PathBuf> {
+    let exe = std::env::current_exe().ok()?;
+    exe.ancestors().map(|dir| dir.join(path)).find(|file| file.is_file())
+}
+
 /// An example program that was built with the tests. Panics if it is missing. A test must not build it, because Cargo
 /// would see the test's `CARGO_*` variables and rebuild `ring`, and with it most of the workspace.
 #[must_use]
 pub fn example(name: &str) -> PathBuf {
-    // target/debug/deps/NAME-HASH
-    let exe = std::env::current_exe().unwrap_or_default();
-    let program = exe.ancestors().nth(2).map(|dir| dir.join("examples").join(name)).unwrap_or_default();
-    assert!(
-        program.is_file(),
-        "{} is not built; run `cargo build --workspace --examples` first",
-        program.display()
-    );
-    program
+    built_file(&format!("examples/{name}"))
+        .unwrap_or_else(|| panic!("{name} is not built; run `cargo build --workspace --examples` first"))
 }
 
 /// The Python of an environment into which `.ci/python-packages` has installed the requirements of `source`.

@@ -61,7 +61,10 @@ fn run(scenario: &str, program: &str, backend: &str, release: &str, module: &str
     fs::write(inside.join("order"), backend).unwrap();
     fs::File::create(inside.join("image")).unwrap().set_len(32 * 1024 * 1024).unwrap();
     good(Command::new("mkfs.ext4").args(["-q", "-F", "-b", "4096"]).arg(inside.join("image")));
-    let program = std::env::current_exe().unwrap().parent().unwrap().join("../examples").join(program);
+    // How far below target/debug a test lies is up to Cargo.
+    let test = std::env::current_exe().unwrap();
+    let program = test.ancestors().map(|dir| dir.join("examples").join(program)).find(|file| file.is_file());
+    let program = program.expect("the example is not built; run `cargo build --workspace --examples` first");
     let first = dir.path().join("initrd");
     good(Command::new("sh").arg(scripts().join("pack.sh")).args([&kit, &inside, &first, &program]));
     let console = machine(&kit.join("vmlinuz"), &first);

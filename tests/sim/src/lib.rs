@@ -64,9 +64,10 @@ use std::{fs, path::PathBuf, time::SystemTime};
 #[must_use]
 pub fn program() -> PathBuf {
     const BUILD: &str = "run `cargo build -p tasuki-sim --examples` first";
-    // target/debug/deps/NAME-HASH
+    // How far below target/debug a test lies is up to Cargo.
     let exe = std::env::current_exe().unwrap_or_default();
-    let program = exe.ancestors().nth(2).map(|dir| dir.join("examples/simulate")).unwrap_or_default();
+    let program = exe.ancestors().map(|dir| dir.join("examples/simulate")).find(|file| file.is_file());
+    let program = program.unwrap_or_else(|| panic!("simulate is not built; {BUILD}"));
     let changed =
         |path: &str| fs::metadata(path).and_then(|file| file.modified()).unwrap_or(SystemTime::now());
     let built = fs::metadata(&program).and_then(|file| file.modified());

@@ -87,15 +87,13 @@ impl ClusterOptions {
     }
 }
 
-/// The binary next to the running test or benchmark, or the one that `TASUKI_PROGRAM` names.
+/// The binary that was built with the running test or benchmark, or the one that `TASUKI_PROGRAM` names.
 pub fn program() -> io::Result<PathBuf> {
     if let Some(given) = std::env::var_os("TASUKI_PROGRAM") {
         return Ok(given.into());
     }
-    // target/debug/deps/NAME-HASH or target/debug/NAME
-    let exe = std::env::current_exe()?;
-    let found = exe.ancestors().skip(1).take(2).map(|dir| dir.join("tasuki")).find(|it| it.is_file());
-    found.ok_or_else(|| io::Error::other("the program is not built; run `cargo build -p tasuki` first"))
+    crate::process::built_file("tasuki")
+        .ok_or_else(|| io::Error::other("the program is not built; run `cargo build -p tasuki` first"))
 }
 
 /// Under `cargo bench`, rebuilds the binary, unless `TASUKI_PROGRAM` names one.
