@@ -77,7 +77,7 @@ impl KeyRequest {
     pub fn new(data: &Path, server: &ServerName) -> Result<Self, IdentityError> {
         check_server_name(server)?;
         let dir = IdentityDirectory::create(data)?;
-        let key = KeyPair::generate().map_err(pki::crypto_error)?;
+        let key = pki::generate_key()?;
         Ok(Self { server: server.clone(), key, dir })
     }
 

@@ -60,7 +60,7 @@ impl Pki {
         server: &ServerName,
         addresses: &[IpAddr],
     ) -> Result<(Self, Credentials), IdentityError> {
-        let key = KeyPair::generate().map_err(crypto_error)?;
+        let key = generate_key()?;
         let pki = Self::create_for(&key, cluster, lineage, server, addresses)?;
         let admin =
             pki.issue_operator(cluster, lineage, "admin", Role::Admin, expiry_after(MAX_OPERATOR_VALIDITY))?;
@@ -75,7 +75,7 @@ impl Pki {
         server: &ServerName,
         addresses: &[IpAddr],
     ) -> Result<Self, IdentityError> {
-        let key = KeyPair::generate().map_err(crypto_error)?;
+        let key = generate_key()?;
         let ca = ca_params(cluster, lineage).self_signed(&key).map_err(crypto_error)?;
         let mut pki = Self {
             ca_pem: ca.pem(),
@@ -100,7 +100,7 @@ impl Pki {
         server: &ServerName,
         addresses: &[IpAddr],
     ) -> Result<(Self, Credentials), IdentityError> {
-        let key = KeyPair::generate().map_err(crypto_error)?;
+        let key = generate_key()?;
         let end = Some(expiry_after(GOOD_FOR));
         let server_pem = self.issue_server(cluster, lineage, server, addresses, key.public_key_raw(), end)?;
         let admin =
@@ -160,7 +160,7 @@ impl Pki {
         params.use_authority_key_identifier_extension = true;
         never_expires(&mut params);
         set_expiry(&mut params, end);
-        let key = KeyPair::generate().map_err(crypto_error)?;
+        let key = generate_key()?;
         Ok(Credentials { certificate: self.sign(cluster, &params, &key)?, key: key.serialize_pem() })
     }
 
@@ -173,7 +173,7 @@ impl Pki {
         role: Role,
         end: WallTime,
     ) -> Result<Credentials, IdentityError> {
-        let key = KeyPair::generate().map_err(crypto_error)?;
+        let key = generate_key()?;
         let certificate = self.certify(cluster, lineage, name, role, end, &key)?;
         Ok(Credentials { certificate, key: key.serialize_pem() })
     }
@@ -253,6 +253,12 @@ pub(super) fn key_fingerprint(certificate: &CertificateDer<'_>) -> Option<Finger
 #[must_use]
 pub fn key_sent(public_key: &[u8]) -> Fingerprint {
     Fingerprint::new(sha256_hex(&RawKey(public_key).subject_public_key_info()))
+}
+
+/// A new key. It must be P-256, whatever rcgen's default is: members exchange raw points, and verify each other's
+/// signatures with that curve alone.
+pub(super) fn generate_key() -> Result<KeyPair, IdentityError> {
+    KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(crypto_error)
 }
 
 /// A raw P-256 public key.

@@ -22,7 +22,7 @@ impl NextKey {
     /// # Errors
     /// If the system's random number generator fails.
     pub fn new() -> Result<Self, IdentityError> {
-        Ok(Self(KeyPair::generate().map_err(pki::crypto_error)?))
+        Ok(Self(pki::generate_key()?))
     }
 
     /// The raw public key.
