@@ -36,7 +36,6 @@ pub struct Instance {
     pub position: Option<String>,
     pub lag_bytes: Option<u64>,
     /// In a standby cluster: when the outside primary made the last commit that this server has replayed.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_commit_ms: Option<u64>,
     pub status: String,
     #[serde(skip)]
