@@ -1,4 +1,7 @@
 //! The commands of the registry's log, and the replies of `apply`.
+//!
+//! "Needs level N" refers to the registry's feature level: the command is refused until the cluster has reached that
+//! level, which it does only when every member supports it.
 
 mod text;
 
@@ -36,16 +39,16 @@ use crate::{
 /// One registry log entry: a command with its author, its reason and the revisions that it read.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal {
-    /// An idempotency key: a repeated proposal gets the first one's reply.
+    /// An idempotency key: a proposal that repeats an id gets the same reply as the first proposal with that id.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<ProposalId>,
     pub author: Author,
     /// The proposer's wall clock; informational.
     pub at: WallTime,
-    /// The cluster ID that it is meant for (R24); `None` only for the first command.
+    /// The ID of the cluster that the proposal is meant for (R24); `None` only for the first command.
     pub lineage: Option<Lineage>,
-    /// Every object that the decision read, with its revision then. If one of them has changed, the command
-    /// is refused (R12).
+    /// Every object that the decision read, with the revision that it had at the time. If any of these objects has
+    /// changed since, the command is refused (R12).
     pub read: Vec<(Key, Revision)>,
     pub reason: Option<Reason>,
     pub command: Command,
@@ -62,7 +65,7 @@ pub enum Command {
         config: ClusterConfig,
         /// The bootstrap server, which gets Raft id 1.
         founder: ServerName,
-        /// The operator's file, as in [`Command::PushConfig`]: the registry begins at level 6 with it.
+        /// The operator's file, as in [`Command::PushConfig`]. If it is given, the registry begins at level 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         text: Option<String>,
     },
@@ -85,11 +88,11 @@ pub enum Command {
     },
     /// Issues a one-time join token.
     IssueToken {
-        /// Its public part.
+        /// The token's public part.
         id: String,
-        /// SHA-256 of its secret part.
+        /// SHA-256 of the token's secret part.
         digest: String,
-        /// Restricts it to this server.
+        /// If set, only this server may join with the token.
         server: Option<ServerName>,
         expires: WallTime,
     },
@@ -101,21 +104,21 @@ pub enum Command {
         digest: String,
         server: ServerName,
     },
-    /// An idempotent join: a retry by the same joiner gets the same Raft id, unless it has started over.
-    /// Needs level 7.
+    /// An idempotent join. A joiner that retries gets the same Raft id again, unless it has begun a new attempt from
+    /// scratch. Needs level 7.
     JoinByKey {
         /// The token's public part.
         token: String,
         /// SHA-256 of the secret that was presented.
         digest: String,
         server: ServerName,
-        /// The joiner's identity from now on.
+        /// The joiner's identity, by which a retry is recognised.
         by: Joiner,
     },
-    /// A member that joined without a key registers it. Needs level 7.
+    /// A member that joined without giving a key registers its key. Needs level 7.
     ShowKey {
         server: ServerName,
-        /// The Raft id of the data store that sends this.
+        /// The Raft id of the member that sends this command.
         raft_id: RaftId,
         key: Fingerprint,
     },
@@ -135,11 +138,12 @@ pub enum Command {
     Password { command: PasswordCommand },
     /// Records a login link or a log-out of the web manager. Needs level 15.
     Session { command: SessionCommand },
-    /// The leader sets `detect`, if it is `"auto"`. Needs level 10.
+    /// The leader adjusts the failure detection timeout, `detect`, when that is configured as `"auto"`. Needs level 10.
     SetKnob { setting: DetectSetting },
-    /// The leader has waited out the leases that were granted under earlier times (R9). Needs level 11 of the registry.
+    /// Drops lease bounds: the leader has waited until every lease that was granted under earlier timing settings has
+    /// run out (R9). Needs level 11.
     ExpireLeaseBounds {
-        /// For each server, the revision of the bound that was waited out.
+        /// For each server, the revision of the bound that the leader waited for. A bound that has changed since stays.
         servers: BTreeMap<ServerName, Revision>,
     },
     /// A node has started and will ask for a lease (R5).
@@ -147,7 +151,8 @@ pub enum Command {
         server: ServerName,
         /// Its new incarnation, higher than all earlier ones.
         incarnation: Incarnation,
-        /// The machine's boot. A new one releases what the server owned: see [`boot`](crate::membership::boot).
+        /// The machine's boot id. A new boot id frees the groups that the server owned: see
+        /// [`boot`](crate::membership::boot).
         boot: BootId,
     },
     /// The leader declares an incarnation dead: its lease has provably expired (R4, R5).
@@ -156,13 +161,16 @@ pub enum Command {
         /// Which incarnation; refused for any but the current one.
         incarnation: Incarnation,
     },
-    /// The leader takes some groups, and all locks, from a server whose lease has provably expired, while other
-    /// groups still wait for it (R45). Needs level 12. From level 20 on, the server is down until it returns.
+    /// The leader takes some groups, and all locks, from a server whose lease has provably expired (R45).
+    ///
+    /// The server keeps its other groups, which still wait for it. Needs level 12. From level 20 on, the server also
+    /// counts as down until it returns.
     RevokeGroups { server: ServerName, incarnation: Incarnation, groups: BTreeMap<GroupName, Epoch> },
-    /// Announces that a server will be silent, so that nothing is taken from it meanwhile. Needs level 12.
+    /// Announces that a server will be silent for a while, so that the leader takes no groups or locks from it during
+    /// that time. Needs level 12.
     ServerPause {
         server: ServerName,
-        /// The end, by the leader's clock; `None` ends the pause.
+        /// When the pause ends, by the leader's clock; `None` ends it now.
         until: Option<WallTime>,
     },
     /// A server has resumed its groups after an isolation. Needs level 12.
@@ -172,9 +180,10 @@ pub enum Command {
         #[serde(with = "millis")]
         isolated_for: Duration,
     },
-    /// A server that has a lease again reports how long it had none. Needs level 15.
+    /// A server that has regained its lease reports how long it was without a lease. Needs level 15.
     ReportGap { server: ServerName, gap: Gap },
-    /// The owner's guard isolates a group again that was exempt, so it may fail over (R44). Needs level 12.
+    /// Ends a group's exemption from the lease. The owner's guard will again isolate the group at lease expiry, so the
+    /// group may fail over (R44). Needs level 12.
     EndExemption { group: GroupName, epoch: Epoch },
     /// A server has stopped everything and released its lease (R7).
     ServerStopped { server: ServerName, incarnation: Incarnation },
@@ -189,7 +198,7 @@ pub enum Command {
         /// Also stop the groups that can run nowhere else.
         force: bool,
     },
-    /// A server on standby takes groups again. Needs level 5 of the registry.
+    /// A server on standby takes groups again. Needs level 5.
     ServerResume { server: ServerName },
     /// Run, suspend or stop the cluster as a whole.
     SetMode { mode: ClusterMode },
@@ -201,13 +210,13 @@ pub enum Command {
     },
     /// The leader replaces the membership of all server pools.
     FillPools {
-        /// Which server is in which pool; those not named are in `Free`.
+        /// The pool of each server. A server that is not listed is in the pool `Free`.
         members: BTreeMap<ServerName, PoolName>,
     },
     /// An operator wants a group offline.
     StopGroup {
         group: GroupName,
-        /// Even if that stops its dependants.
+        /// Stop the group even if that stops its dependants.
         #[serde(default)]
         force: bool,
     },
@@ -216,7 +225,7 @@ pub enum Command {
         group: GroupName,
         /// The destination; by default the next allowed server.
         to: Option<ServerName>,
-        /// Even if that stops its dependants.
+        /// Move the group even if that stops its dependants.
         #[serde(default)]
         force: bool,
     },
@@ -224,13 +233,13 @@ pub enum Command {
     Restart {
         group: GroupName,
         member: Option<ResourceName>,
-        /// Even if that stops dependants that may not start again with it.
+        /// Restart even if that stops dependants that may not start again afterwards.
         force: bool,
     },
     /// The owner has finished the restart of a member, successfully or not. Needs level 14.
     Restarted {
         group: GroupName,
-        /// The revision that requested it.
+        /// The revision of the restart request.
         request: Revision,
     },
     /// Puts a group in maintenance. Repeating the command replaces the setting. Needs level 14.
@@ -241,13 +250,13 @@ pub enum Command {
     },
     /// A group in maintenance is managed again. Needs level 14.
     EndMaintenance { group: GroupName },
-    /// Gives a group another name, in the same ownership. Needs level 14.
+    /// Renames a group, which keeps its owner and epoch. Needs level 14.
     RenameGroup {
         group: GroupName,
         name: GroupName,
         /// The configuration with the new name.
         config: ClusterConfig,
-        /// The operator's file with it, as in [`Command::PushConfig`].
+        /// The operator's file with the new name, as in [`Command::PushConfig`].
         text: String,
     },
     /// Placement assigns an unowned group to a server.
@@ -256,17 +265,17 @@ pub enum Command {
         server: ServerName,
         /// The new epoch: one above the last.
         epoch: Epoch,
-        /// The event that its scripts are given.
+        /// Tells the group's scripts whether this is an ordinary start or a failover.
         event: StartEvent,
     },
     /// Placement asks the owner to stop a group and release it. This is only a request (R13).
     Release {
         group: GroupName,
-        /// The ownership that should end.
+        /// The epoch of the ownership that should end.
         epoch: Epoch,
         /// The destination, if one was chosen.
         to: Option<ServerName>,
-        /// The event that its scripts will be given there.
+        /// Tells the group's scripts, at their next start, whether that is an ordinary start or a failover.
         event: StartEvent,
         /// The failover counter to increment.
         charge: Option<Charge>,
@@ -274,7 +283,7 @@ pub enum Command {
     /// The owner has stopped a group and no longer owns it (R13).
     Released {
         group: GroupName,
-        /// The ownership that ended.
+        /// The epoch of the ownership that has ended.
         epoch: Epoch,
         server: ServerName,
     },
@@ -311,18 +320,20 @@ pub enum Command {
     MonitorResume { monitor: MonitorName },
     /// Simulates a failure of a monitor on one server. Needs level 5.
     MonitorFail { monitor: MonitorName, server: ServerName },
-    /// An agent sets or deletes an attribute for other instances. Needs level 6. Names that begin with `@` are reserved
-    /// for state and commands that this enum has no variant for.
+    /// An agent sets or deletes an attribute that other instances can read. Needs level 6.
+    ///
+    /// Names that begin with `@` are reserved: Tasuki uses them to carry newer state and commands, for which this enum
+    /// has no variant.
     Note {
         name: String,
-        /// The server that it belongs to; `None` for a cluster-wide attribute.
+        /// The server that the attribute belongs to; `None` for a cluster-wide attribute.
         server: Option<ServerName>,
-        /// `None` deletes it.
+        /// `None` deletes the attribute.
         value: Option<String>,
-        /// It is deleted when the server reboots.
+        /// Whether the attribute is deleted when the server reboots.
         until_reboot: bool,
     },
-    /// Raises, acknowledges or marks alerts as delivered. Needs level 8.
+    /// Raises alerts, acknowledges them, or marks them as delivered. Needs level 8.
     Alerts { command: AlertCommand },
     /// A resource has been stable long enough: its failure counters are reset.
     Steady {
@@ -333,17 +344,18 @@ pub enum Command {
         #[serde(default)]
         monitors: Vec<MonitorName>,
     },
-    /// The final action, which is the last escalation step.
+    /// Takes the final action for a failed resource, such as a reboot of its server. This is the last escalation step.
     Finally { group: GroupName, epoch: Epoch, resource: ResourceName, action: FinalAction },
-    /// A resource has used up its retries on every server, and its owner has waited: escalation restarts from
-    /// the first step. Needs level 3.
+    /// Restarts escalation from its first step, after a resource has used up its retries on every server and the owner
+    /// has waited for the back-off. Needs level 3.
     ClimbAnew { group: GroupName, epoch: Epoch, resource: ResourceName },
-    /// A server reports whether an external prerequisite of a group is missing there: the owner first, then
-    /// the servers that could take over. Needs level 3.
+    /// A server reports whether it lacks an external prerequisite of a group, such as a link. Needs level 3.
+    ///
+    /// The owner reports first. The servers that could take the group over then check for the same prerequisite.
     Lacks {
         group: GroupName,
         epoch: Epoch,
-        /// Which resource needs it.
+        /// The resource that needs the prerequisite.
         resource: ResourceName,
         server: ServerName,
         /// What is missing; `None` if nothing is.
@@ -352,9 +364,9 @@ pub enum Command {
     /// The leader records the intended or observed value of the tie-break record (R15, R17).
     NoteTieBreak {
         record: Record,
-        /// It was read back from its store.
+        /// Whether the record has been read back from its store, and so is known to exist.
         made: bool,
-        /// Where it is stored; empty if the tie-break keeps no record.
+        /// Where the record is stored; empty if the tie-break keeps no record.
         #[serde(default)]
         place: String,
     },
@@ -371,14 +383,14 @@ pub enum Command {
         incarnation: Incarnation,
         /// Each device, with its error if it failed.
         tried: Vec<(FenceName, Option<String>)>,
-        /// No level is left.
+        /// Whether the fencing has failed, because no fencing level is left to try.
         failed: bool,
     },
     /// Fencing is confirmed: the server is off, or cut off from its storage (R13).
     ServerFenced {
         server: ServerName,
         incarnation: Incarnation,
-        /// The devices that confirmed it; none when an operator did.
+        /// The devices that confirmed the fencing; empty if an operator confirmed it.
         by: Vec<FenceName>,
     },
     /// A server's guard has armed a watchdog, which resets the machine if the guard dies.
@@ -397,7 +409,8 @@ pub enum Command {
         /// Replaces its previous report; empty once everything has stopped.
         leftovers: Leftovers,
     },
-    /// A server reports its probes for strays, and what runs outside its control. Needs level 14.
+    /// A server reports drift: resources that run there although it does not own them, or that run outside its control.
+    /// It also reports how far its probes for them have got. Needs level 14.
     ReportDrift { server: ServerName, update: DriftUpdate },
     /// A member with a copy of the registry announces its version and feature level.
     Announce {
@@ -416,32 +429,32 @@ pub enum Command {
     /// Removes a server that is down from the cluster, and retires its Raft id.
     RemoveServer {
         server: ServerName,
-        /// The configuration without it.
+        /// The configuration without the server.
         config: ClusterConfig,
-        /// The operator's file without it, as in [`Command::PushConfig`]. Needs level 6 of the registry.
+        /// The operator's file without the server, as in [`Command::PushConfig`]. Needs level 6.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         text: Option<String>,
     },
     /// Changes a mirrored volume's state (R25).
     Volume { volume: VolumeName, command: VolumeCommand },
-    /// Changes a claim on a lock or a crew. Needs level 8.
+    /// Changes a program's claim on a lock, or its membership of a crew (a process group). Needs level 8.
     Claim { command: ClaimCommand },
     /// A step of a drill. Needs level 15.
     Drill { group: GroupName, step: crate::drill::record::DrillStep },
     /// An operator resets a group's counters.
     ResetFailures { group: GroupName },
-    /// A part of a command that is too large for one entry: see [`parts`](super::parts). Changes nothing yet.
-    /// Needs level 7 of the registry.
+    /// One part of a command that is too large for one log entry: see [`parts`](super::parts). The command takes effect
+    /// only with `Whole`. Needs level 7.
     Part {
-        /// The attempt that it belongs to.
+        /// Identifies the attempt to send the command. All its parts have the same id.
         of: ProposalId,
-        /// Its index, from 0.
+        /// The part's index, from 0.
         number: u32,
         text: String,
     },
     /// Applies the command that arrived in parts. Needs level 7.
     Whole {
-        /// The attempt that they belong to.
+        /// The id that the parts were sent with.
         of: ProposalId,
     },
 }

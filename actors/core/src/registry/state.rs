@@ -1,5 +1,8 @@
-//! The registry's content, typed. The submodules define the entries of each kind of object, and do not know
-//! [`State`]; the rules over them are in the sibling modules.
+//! The registry's content: the state that Raft replicates.
+//!
+//! Each submodule defines the entries for one kind of object, and does not depend on [`State`]. The rules that work on
+//! the state are in the sibling modules. "Needs level N" means that a field is not used until the registry has reached
+//! that feature level.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -18,7 +21,7 @@ use self::{
     volumes::Volume,
     waiting::{ExclusiveHoldings, PrerequisiteReport},
 };
-// For `Presence`, whose field type `super::leftovers::Leftovers` the `registry_names` test pins as text.
+// `Presence` names a field's type as `super::leftovers::Leftovers`, and the test `registry_names` pins that spelling.
 use super::leftovers;
 use super::{
     Author, Change, Item, Key, access::Access, alerts::Alerts, claims::Claims, fencing::TieBreakNote,
@@ -58,13 +61,13 @@ pub use reports::{GroupReport, GroupState, ResourceReport, ResourceState};
 pub use servers::{AfterStop, Presence, ServerEntry, ServerMode, Standby};
 pub use tokens::{GrantedRaftId, Joiner, Token};
 
-/// The changes that `history` keeps.
+/// How many changes `history` keeps.
 pub const HISTORY_LIMIT: usize = 2000;
 
-/// The configurations that `config diff` and `config rollback` can reach.
+/// How many configurations are kept for `config diff` and `config rollback`.
 pub const VERSIONS_LIMIT: usize = 30;
 
-/// The resources that all kept configurations may have together: they are part of every snapshot.
+/// The limit on the number of resources in all kept configurations together, because every snapshot includes them.
 pub const VERSIONS_RESOURCES_LIMIT: usize = 20_000;
 
 /// The whole replicated state.
@@ -82,7 +85,7 @@ pub struct State {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Item<Level>>,
     pub servers: BTreeMap<ServerName, ServerEntry>,
-    /// The groups that operators wrote, and those generated from definitions.
+    /// The groups that operators configured, and the groups that were generated from `definitions`.
     pub groups: BTreeMap<GroupName, GroupEntry>,
     /// As [`ClusterConfig::types`].
     #[serde(default)]
@@ -112,7 +115,8 @@ pub struct State {
     /// External prerequisites that groups are missing.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lacking: BTreeMap<GroupName, Item<PrerequisiteReport>>,
-    /// What groups still hold under an earlier configuration, until they are released.
+    /// The addresses, mounts and volumes that a push has taken from a running group. The group still holds them until
+    /// it is released.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub held: BTreeMap<GroupName, ExclusiveHoldings>,
     /// The attributes that agents share.
@@ -130,11 +134,12 @@ pub struct State {
     /// Needs level 8.
     #[serde(default, skip_serializing_if = "Alerts::is_empty")]
     pub alerts: Alerts,
-    /// The last automatic value of `detect`; it applies while that is `"auto"`. Needs level 10.
+    /// The last value that the leader chose for `detect`. It applies while `detect` is configured as `"auto"`. Needs
+    /// level 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub knob: Option<Item<DetectSetting>>,
-    /// For each server that is up, the lease bound from earlier timing, if the current timing does not cover
-    /// it. Needs level 11.
+    /// The servers that are up and may still act under earlier, longer timeouts. A takeover from such a server waits
+    /// for the bound that is stored here. Needs level 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub lease_bounds: BTreeMap<ServerName, EarlierBound>,
     /// The groups in maintenance. Needs level 14.
@@ -143,7 +148,7 @@ pub struct State {
     /// Requested restarts of members; see [`State::member_restart`]. Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarts: BTreeMap<GroupName, Item<MemberRestart>>,
-    /// What each server has found running where or how it should not. Needs level 14.
+    /// Each server's report of resources that run where they should not, or outside its control. Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub drift: BTreeMap<ServerName, Arc<DriftReport>>,
     /// Needs level 15.
@@ -152,15 +157,15 @@ pub struct State {
     /// The current name of each renamed group, by its [original name](State::original_name). Needs level 14.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub renamed: BTreeMap<GroupName, GroupName>,
-    /// The drill that was begun and not ended; see [`State::drill_at`]. Needs level 15.
+    /// The drill that has begun and has not been ended; see [`State::drill_at`]. Needs level 15.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Drill>,
     /// Join tokens that were issued, by id.
     pub tokens: BTreeMap<String, Item<Token>>,
     /// The highest Raft id ever assigned.
     pub last_raft_id: RaftId,
-    /// The highest epoch of any removed group. New groups continue from it, so that an old owner's epoch is
-    /// lower than any new one.
+    /// The highest epoch of any removed group. A new group's epochs continue from here, so that they are higher than
+    /// those of a removed group with the same name.
     #[serde(default)]
     pub retired_epoch: Epoch,
     /// The last [`HISTORY_LIMIT`] changes, oldest first. Shared, because the state is copied often.
@@ -187,13 +192,14 @@ pub struct ConfigVersion {
     pub at: WallTime,
     pub author: Author,
     pub config: ClusterConfig,
-    /// As its operator wrote it; empty when that is not kept, `None` when it was pushed below level 6.
+    /// The file as the operator wrote it. Empty if the file was not kept; `None` if it was pushed below level 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
 }
 
 impl State {
-    /// The revision of an object, which a decision cites (R12). Zero if there is no such object.
+    /// The revision at which an object last changed, for a decision to name in its read set (R12). Zero if there is no
+    /// such object.
     #[must_use]
     pub fn revision_of(&self, key: &Key) -> Revision {
         fn modified<T>(item: Option<&Item<T>>) -> Revision {
@@ -249,9 +255,10 @@ impl State {
         self.mode.as_ref().map_or(ClusterMode::Running, |mode| mode.value)
     }
 
-    /// Whether the cluster's shutdown applies to this server, and what follows it. It applies if the server
-    /// was up when the shutdown was requested. A server that started later restarts the cluster once all
-    /// others have stopped.
+    /// What the machine does after stopping, if this server takes part in a shutdown of the cluster; otherwise `None`.
+    ///
+    /// A server takes part if it was up when the shutdown was requested. A server that started later does not: it
+    /// restarts the cluster once all other servers have stopped.
     #[must_use]
     pub fn stops_with_cluster(&self, server: &ServerName) -> Option<AfterStop> {
         let mode = self.mode.as_ref()?;
@@ -261,7 +268,7 @@ impl State {
         (presence.up && !started_later).then_some(after)
     }
 
-    /// The action after a server has stopped, if it is to stop.
+    /// What the machine does after this server has stopped; `Nothing` if no stop was requested.
     #[must_use]
     pub fn after_stop(&self, server: &ServerName) -> AfterStop {
         match self.presence(server).map(|presence| presence.mode) {
@@ -293,9 +300,11 @@ impl State {
         self.servers.get(server)?.standby.as_ref().map(|item| &item.value)
     }
 
-    /// Whether this start is a failover while some server is lost, whose kernel may still answer for its
-    /// addresses (R36). A server that stopped cleanly has removed them, and a group that failed to start
-    /// never had them elsewhere.
+    /// Whether this start is a failover while some server is lost. The kernel of a lost server may still answer for the
+    /// group's addresses (R36).
+    ///
+    /// Other failovers have no such risk: a server that stopped cleanly has removed the addresses, and a group that
+    /// failed to start never had them on another server.
     #[must_use]
     pub fn is_after_loss(&self, event: StartEvent) -> bool {
         let servers = self.servers.values().filter_map(|entry| entry.presence.as_ref());

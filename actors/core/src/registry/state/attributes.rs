@@ -25,8 +25,8 @@ pub struct ServerAttribute {
     pub value: String,
     /// It is deleted when the server reboots.
     pub until_reboot: bool,
-    /// The value before, until this one is confirmed ([`super::attributes`]). Kept only for an attribute that
-    /// a placement rule requires. Needs level 14.
+    /// The previous value, kept until the new value is confirmed ([`super::attributes`]). It is kept only if a
+    /// placement rule requires the attribute. Needs level 14.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous: Option<String>,
 }

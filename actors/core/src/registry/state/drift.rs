@@ -1,4 +1,4 @@
-//! What each server has found running where or how it should not.
+//! Drift: resources that a server has found running where they should not, or outside its control.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,11 +21,12 @@ pub struct DriftUpdate {
 pub enum Drift {
     /// It runs on a server that does not own it.
     Stray,
-    /// Its check succeeds on a server that does not own it, but may be testing the owner's instance.
+    /// Its check succeeds on a server that does not own it. This is no proof, because the check may be reaching the
+    /// instance on the owner.
     PossibleStray,
     /// It runs on its owner, outside its cgroup.
     Unconfined,
-    /// It has neither a process on its owner nor a check.
+    /// It has no process on its owner, and no check that could show whether it runs.
     NoProcess,
 }
 
@@ -50,9 +51,10 @@ impl Drift {
 /// One server's findings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DriftReport {
-    /// The server has run every probe that a change up to this revision asked for, except those of `unprobed`.
+    /// The server has run all the probes that changes up to this revision called for, except for the groups in
+    /// `unprobed`.
     pub probed: Revision,
-    /// The groups that it has not probed since their maintenance began.
+    /// The groups that the server has not probed since they entered maintenance.
     pub unprobed: BTreeSet<GroupName>,
     pub found: BTreeMap<GroupName, BTreeMap<ResourceName, Drift>>,
 }

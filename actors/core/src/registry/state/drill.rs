@@ -19,7 +19,7 @@ pub enum DrillFault {
     Move,
     /// The group's processes are killed.
     Service,
-    /// The owner self-fences, and its next node waits before it starts.
+    /// The owner self-fences, and the node that its guard starts next waits before it rejoins.
     Kill,
     /// The owner's node drops all traffic from and to the other members.
     Cut,
@@ -36,7 +36,7 @@ impl DrillFault {
         }
     }
 
-    /// Whether the other members lose the owner.
+    /// Whether the other members see this fault as the loss of the owner.
     #[must_use]
     pub fn loses_server(self) -> bool {
         matches!(self, Self::Kill | Self::Cut)
@@ -71,13 +71,14 @@ pub struct Drill {
     pub server: ServerName,
     /// How long the owner keeps the fault in effect, in milliseconds.
     pub lasts_ms: u64,
-    /// When the record expires, in case its command has died.
+    /// When the record expires by itself, in case the command that runs the drill has died.
     pub until: WallTime,
-    /// The group and all others that the plan names.
+    /// The state before the drill of the drilled group, and of every other group that the drill's plan names.
     pub groups: BTreeMap<GroupName, DrillBaseline>,
-    /// The revision that allowed the fault. There is only one, so a restarted node does not repeat it.
+    /// The revision that allowed the fault to be injected. This is allowed only once, so a restarted node does not
+    /// inject the fault again.
     pub injected: Option<Revision>,
-    /// The resources whose processes a `service` fault kills, and since when each was online.
+    /// The resources whose processes a `service` fault kills, each with the time at which it came online.
     pub killed: BTreeMap<ResourceName, WallTime>,
     pub aborted: bool,
 }

@@ -9,7 +9,7 @@ use crate::{
     time::WallTime,
 };
 
-/// The failures that are kept of one resource.
+/// How many failures are kept in the history of one resource.
 pub const FAILURES_LIMIT: usize = 20;
 
 /// A failure that local retries did not fix.
@@ -35,7 +35,7 @@ pub enum FailureKind {
     Found,
     /// It failed too often within its interval.
     TooOften,
-    /// It did not start, and would not on any server as it is configured. Needs level 6 of the registry.
+    /// It did not start, and with this configuration it would not start on any server. Needs level 6.
     Misconfigured,
 }
 
@@ -46,11 +46,11 @@ pub struct Failures {
     /// The counters of monitors whose recovery target is in this group; restarts count as retries.
     #[serde(default)]
     pub monitors: BTreeMap<MonitorName, BTreeMap<ServerName, FailureCount>>,
-    /// The last failures of each resource, oldest first: FAILURE_HISTORY.
+    /// The last failures of each resource, oldest first. Operators see them as `FAILURE_HISTORY`.
     #[serde(default)]
     pub history: BTreeMap<ResourceName, VecDeque<FailureRecord>>,
-    /// How many times in a row a resource has used up its retries on every server. The back-off grows with
-    /// it.
+    /// How many times in a row each resource has used up its retries on every server. The back-off grows with this
+    /// count.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rounds: BTreeMap<ResourceName, u32>,
 }

@@ -43,7 +43,7 @@ impl GroupEntry {
 /// The start and stop history of one resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Facts {
-    /// How often it came online: INCARNATION.
+    /// How often the resource has come online. Operators see this as `INCARNATION`.
     pub starts: u64,
     /// The revision at which it last came online.
     pub rose: Revision,
@@ -51,13 +51,13 @@ pub struct Facts {
     pub left_online: Revision,
     /// The revision at which it last ceased to be ONLINE or INTERMEDIATE.
     pub fell: Revision,
-    /// The same two revisions for each server on which it was up. Its dependants there need them even if it
-    /// now runs elsewhere.
+    /// `left_online` and `fell` for each server on which the resource has been up. Its dependants on such a server need
+    /// these revisions even if the resource now runs elsewhere.
     #[serde(default)]
     pub falls: BTreeMap<ServerName, Fall>,
-    /// When it came online last: LAST_RESTART.
+    /// When the resource last came online. Operators see this as `LAST_RESTART`.
     pub last_restart: WallTime,
-    /// Where that was: LAST_SERVER.
+    /// Where the resource last came online. Operators see this as `LAST_SERVER`.
     pub last_server: Option<ServerName>,
     /// How long its last start took, in milliseconds.
     pub start_took: Option<u64>,
@@ -87,25 +87,27 @@ pub enum Target {
 pub struct Ownership {
     /// Grows with each owner.
     pub epoch: Epoch,
-    /// The owner: it alone may run the group. Cleared only by its own `Released`, or when it is
-    /// gone (R13).
+    /// The only server that may run the group. It stays the owner until it commits `Released`, or until it is gone
+    /// (R13).
     pub owner: Option<ServerName>,
     /// Why and when the owner got it.
     pub assigned: Option<GroupAssignment>,
-    /// The owner should stop the group and release it.
+    /// Set while the owner is asked to stop the group and release it.
     pub release: Option<Vacate>,
-    /// Why it has no owner, and where it should go next.
+    /// Why the group has no owner, and where it should go next.
     pub vacated: Option<Vacate>,
     /// The previous owner.
     pub previous: Option<ServerName>,
-    /// The owner may keep running it without a lease. If that server is declared dead the flag stays, and no other
-    /// server gets the group (R44). Needs level 12.
+    /// The owner may keep running the group without a lease (R44). Needs level 12.
+    ///
+    /// If the owner is declared dead, the flag stays set and no other server gets the group.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exempt: bool,
 }
 
 impl Ownership {
-    /// The server that is down, and on which the unowned group may still be running (R44).
+    /// The former owner of an exempt group that has no owner now. That server is down, but may still be running the
+    /// group (R44).
     #[must_use]
     pub fn retained_on(&self) -> Option<&ServerName> {
         self.previous.as_ref().filter(|_| self.exempt && self.owner.is_none())
@@ -117,7 +119,7 @@ impl Ownership {
 #[serde(rename = "Assigned")]
 pub struct GroupAssignment {
     pub reason: Reason,
-    /// The event that its scripts are given.
+    /// Tells the group's scripts whether this is an ordinary start or a failover.
     pub event: StartEvent,
     pub at: WallTime,
 }
@@ -128,12 +130,13 @@ pub struct Vacate {
     /// The destination, if one was chosen.
     pub to: Option<ServerName>,
     pub reason: Reason,
-    /// The event that its scripts will be given at the next start.
+    /// Tells the group's scripts, at their next start, whether that is an ordinary start or a failover.
     pub event: StartEvent,
 }
 
 impl Vacate {
-    /// Whether the unit stopped with a dependency and waits for it, without having been sent elsewhere.
+    /// Whether the group was stopped because a dependency stopped, and waits for that dependency. False if the group
+    /// was sent to another server.
     #[must_use]
     pub fn waits_there(&self) -> bool {
         self.to.is_none() && matches!(self.reason, Reason::DependencyStopped { .. })

@@ -17,7 +17,7 @@ pub struct Maintenance {
 /// The owner should restart one member of a group, with the members that depend on it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberRestart {
-    /// The request ends with this ownership.
+    /// The epoch in which the restart was requested. The request lapses when that ownership ends.
     pub epoch: Epoch,
     pub resource: ResourceName,
 }

@@ -43,7 +43,7 @@ pub struct MonitorReport {
     pub detail: String,
 }
 
-/// The state of a monitor on one server, or of all together.
+/// The state of a monitor, either on one server or combined over all servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MonitorState {

@@ -42,9 +42,9 @@ pub struct Presence {
     pub raft_id: RaftId,
     /// Its present incarnation; zero until it first started.
     pub incarnation: Incarnation,
-    /// The change that accepted that incarnation.
+    /// The revision at which the registry accepted that incarnation.
     pub started: Revision,
-    /// The boot of that incarnation.
+    /// The machine's boot id when that incarnation started.
     pub boot: Option<BootId>,
     /// Whether that incarnation may hold a lease.
     pub up: bool,
@@ -52,7 +52,8 @@ pub struct Presence {
     pub mode: ServerMode,
     /// Why it is not up.
     pub down_because: Option<Reason>,
-    /// The timeout of the watchdog that this incarnation's guard has armed. A push can withdraw it (R37).
+    /// The timeout of the watchdog that this incarnation's guard has armed. A push that changes which disks the
+    /// watchdog fences clears this field, until the server reports the watchdog again (R37).
     #[serde(default)]
     pub watchdog: Option<Duration>,
     /// The version and feature level that this incarnation announced.
@@ -67,13 +68,15 @@ pub struct Presence {
     /// The end of an announced pause, by the leader's clock. Needs level 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_until: Option<WallTime>,
-    /// The change that last took groups from this incarnation, until it reports that it has resumed. Needs level 12.
+    /// The revision that last revoked groups from this incarnation. Cleared when the server reports that it has resumed
+    /// after its isolation. Needs level 12.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revoked: Option<Revision>,
 }
 
 impl Presence {
-    /// Whether it is down and has no lease, but may return in this incarnation to the groups that it still owns (R45).
+    /// Whether the server is down and has no lease, but may still return without a restart of its node, and resume the
+    /// groups that have not been revoked (R45).
     #[must_use]
     pub fn is_awaited(&self) -> bool {
         !self.up && self.revoked.is_some()
@@ -86,7 +89,7 @@ impl Presence {
     }
 }
 
-/// Whether a server takes part.
+/// Whether a server takes groups or is leaving the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerMode {
@@ -106,6 +109,7 @@ pub enum AfterStop {
     Reboot,
     /// Power the machine off.
     PowerOff,
-    /// Reset the machine; of a single server: at once, without stopping anything first.
+    /// Reset the machine. If only one server is to leave, rather than the whole cluster, it resets at once, without
+    /// stopping anything first.
     Reset,
 }

@@ -1,4 +1,4 @@
-//! The automatic `detect`, and the leases that were granted under earlier timing.
+//! The automatic value of `detect`, and bounds on the leases that were granted under earlier timing settings.
 
 use std::{fmt, time::Duration};
 
@@ -10,16 +10,16 @@ use crate::{
     timing::{Timing, min_margin},
 };
 
-/// The current value, as stored in the registry.
+/// The value that the leader has chosen for `detect = "auto"`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Setting")]
 pub struct DetectSetting {
     #[serde(with = "millis")]
     pub detect: Duration,
-    /// The time without a late renewal before it is lowered.
+    /// How long no renewal may be late before the leader lowers `detect`.
     #[serde(with = "millis")]
     pub calm: Duration,
-    /// Why it was raised.
+    /// The late renewal that made the leader raise `detect`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late: Option<LateRenewal>,
 }
@@ -42,33 +42,35 @@ impl fmt::Display for LateRenewal {
 /// Upper bounds on the parts of a takeover wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaseBound {
-    /// From the quorum check that a grant rests on to the end of the lease.
+    /// The time from the quorum round on which a grant is based to the end of the lease.
     #[serde(with = "millis")]
     pub lease: Duration,
-    /// From the end of the lease until the guard has stopped everything, or the watchdog has reset the machine.
+    /// The time from the end of the lease until the guard has stopped everything, or the watchdog has reset the
+    /// machine.
     #[serde(with = "millis")]
     pub stop: Duration,
-    /// Clock drift over both.
+    /// The allowance for clock drift during `lease` and `stop`.
     #[serde(with = "millis")]
     pub margin: Duration,
 }
 
 impl LeaseBound {
-    /// For a server that has known only these times.
+    /// The bound for a server that has only ever run with this timing.
     #[must_use]
     pub fn of(timing: &Timing) -> Self {
         let stop = timing.guard_budget + timing.watchdog_cost();
         Self { lease: timing.lease, stop, margin: timing.clock_margin }
     }
 
-    /// For a server that may take each part from either bound.
+    /// The bound for a server that may act under either bound. For example, it may hold a lease of one, and stop within
+    /// the time of the other.
     #[must_use]
     pub fn union(self, other: Self) -> Self {
         let (lease, stop) = (self.lease.max(other.lease), self.stop.max(other.stop));
         Self { lease, stop, margin: self.margin.max(other.margin).max(min_margin(lease + stop)) }
     }
 
-    /// Whether no part of `other` is longer.
+    /// Whether each part of this bound is at least as long as the same part of `other`.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {
         self.lease >= other.lease && self.stop >= other.stop && self.margin >= other.margin
@@ -87,11 +89,12 @@ impl LeaseBound {
     }
 }
 
-/// A bound from earlier settings that the present ones do not cover.
+/// A bound from earlier timing settings that is longer, in some part, than the present settings allow for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierBound {
-    /// The union over all those settings.
+    /// The union of the bounds of all those earlier settings.
     pub bound: LeaseBound,
-    /// The last change of the times, or restart of the node. Waiting the bound out begins again with each.
+    /// The revision of the last timing change or restart of the node. Each time this changes, the leader starts waiting
+    /// again for the bound to expire.
     pub since: Revision,
 }

@@ -12,7 +12,7 @@ use crate::{
 pub struct Token {
     /// SHA-256 of the secret, in hexadecimal.
     pub digest: String,
-    /// Only for this server, when given.
+    /// If set, only this server may join with the token.
     pub server: Option<ServerName>,
     /// By the leader's clock.
     pub expires: WallTime,
@@ -23,12 +23,13 @@ pub struct Token {
     pub gave: Option<GrantedRaftId>,
 }
 
-/// The identity of a joining server, by which a retry after a lost reply is recognised.
+/// The identity of a joining server. If the reply to its join is lost, the registry recognises the retry by this.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Joiner {
     pub key: Fingerprint,
-    /// When it began this attempt, by its own clock; `None` if it will not retry. A later attempt may have
-    /// lost the earlier one's store, and needs a new Raft id (R23).
+    /// When the joiner began this attempt, by its own clock; `None` if it will not retry.
+    ///
+    /// A joiner that begins again may have lost the store of its earlier attempt, so it needs a new Raft id (R23).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub began: Option<WallTime>,
 }

@@ -25,13 +25,12 @@ pub struct Volume {
     pub opened_by: Option<ServerName>,
     /// The replicas that have every acknowledged write. Never empty (R25).
     pub good: BTreeSet<ServerName>,
-    /// The data generation of the good replicas.
+    /// The data generation of the replicas in `good`.
     pub generation: Generation,
-    /// Replicas without a complete dirty map, whose resync compares all blocks. Only with more than two
-    /// replicas.
+    /// The replicas for which no complete dirty map exists, so that their resync must compare all blocks.
     #[serde(default)]
     pub compare: BTreeSet<ServerName>,
-    /// The last time that an operator forced a replica that was not good.
+    /// The last time that an operator forced the volume to continue from a replica that was not up to date.
     pub forced: Option<ForcedReplica>,
     /// Needs level 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -57,20 +56,20 @@ impl Volume {
 pub struct Verification {
     /// When the last complete verification ended, by its proposer's clock.
     pub at: Option<WallTime>,
-    /// Offsets and lengths in bytes, [`bounded`](crate::mirror::verification::bounded). Only a complete
-    /// verification removes any.
+    /// The ranges in which the replicas differ, as offsets and lengths in bytes. Their number is
+    /// [`bounded`](crate::mirror::verification::bounded). Only a complete verification removes a range.
     pub different: Vec<(u64, u64)>,
 }
 
-/// An operator forced a volume to continue from a replica that was not known to be good.
+/// An operator forced a volume to continue from a replica that was not known to be up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Forced")]
 pub struct ForcedReplica {
     /// The server whose replica was forced.
     pub server: ServerName,
-    /// The replicas that were good then: they may have writes that this one lacks.
+    /// The replicas that were up to date at the time. They may have writes that the forced replica lacks.
     pub instead_of: BTreeSet<ServerName>,
-    /// The generation that began with it.
+    /// The data generation that began when the replica was forced.
     pub generation: Generation,
     pub at: WallTime,
 }

@@ -10,33 +10,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, ResourceName, ServerName, VolumeName};
 
-/// An external prerequisite of a group, such as a link or an interface, that is missing on its owner. The
-/// group stays there unless another server is known to have it. Other servers' reports are kept afterwards,
-/// so that the group does not return to one that lacks it.
+/// An external prerequisite of a group, such as a link or an interface, that is missing on the group's owner.
+///
+/// The group stays on its owner unless another server is known to have the prerequisite. The reports are kept after the
+/// group has left, so that it does not return to a server that lacks the prerequisite.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Lack")]
 pub struct PrerequisiteReport {
     pub epoch: Epoch,
     /// The resource that needs it.
     pub resource: ResourceName,
-    /// What is missing on each server; `None` if nothing is. Servers that have not checked since the owner's
-    /// report are absent. After the epoch has ended, only servers with something missing remain.
+    /// What is missing on each server; `None` if nothing is.
+    ///
+    /// A server has no entry unless it has checked since the owner's report. Once the epoch has ended, only the servers
+    /// that lack something keep their entries.
     pub servers: BTreeMap<ServerName, Option<String>>,
 }
 
 impl PrerequisiteReport {
-    /// Whether a server has reported it missing too.
+    /// Whether this server has reported that it lacks the prerequisite.
     #[must_use]
     pub fn is_on(&self, server: &ServerName) -> bool {
         matches!(self.servers.get(server), Some(Some(_)))
     }
 }
 
-/// The exclusive addresses, mounts and volumes that a group holds under an earlier configuration.
+/// The addresses, mounts and volumes that a running group still holds, although a push has removed them from its
+/// configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Held")]
 pub struct ExclusiveHoldings {
-    /// Where its mounts are.
+    /// The server on which the group holds them.
     pub server: ServerName,
     /// Floating addresses.
     pub addresses: BTreeSet<IpAddr>,
