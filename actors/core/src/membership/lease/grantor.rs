@@ -1,5 +1,5 @@
-//! The leader's side of the lease protocol: grants leases, and declares servers dead or has them fenced when
-//! theirs expire.
+//! The leader's side of the lease protocol. It grants leases, and when a server's lease expires, it declares that
+//! server dead or has it fenced.
 
 mod allowance;
 mod event;
@@ -40,7 +40,7 @@ pub struct Grantor {
     members: BTreeMap<ServerName, Incarnation>,
     fences: Fences,
     silent: BTreeSet<ServerName>,
-    /// The servers that this node has heard since it started; `None` if it was not told.
+    /// The servers that this node has heard from since it started; `None` until `set_heard` is called.
     heard: Option<BTreeSet<ServerName>>,
     /// When the quorum last returned after an outage of the network.
     outage_ended: Option<Timestamp>,
@@ -54,44 +54,48 @@ struct LeaderTable {
     term: Term,
     elected_at: Timestamp,
     confirmed: Option<Timestamp>,
-    /// The end of the log at the first request of this term. The barriers are complete once it is applied.
+    /// The leader's last log index when the first request of this term arrived. Once that entry is applied, the
+    /// barriers reflect everything that earlier leaders decided.
     inherited_log: Option<u64>,
     table: BTreeMap<ServerName, Slot>,
-    /// The incarnations that were declared dead and have not asked since.
+    /// The incarnations that were declared dead and have not requested a lease since.
     departed: BTreeMap<ServerName, Slot>,
 }
 
 #[derive(Clone, Debug)]
 struct Slot {
     incarnation: Incarnation,
-    /// The latest time at which its lease can expire.
+    /// The latest time at which the server's lease can expire.
     expires_at: Timestamp,
-    /// When it entered the table.
+    /// When this incarnation entered the table.
     entered_at: Timestamp,
     /// When its last granted request arrived.
     last_granted: Option<Timestamp>,
-    /// The start of that lease: the last round that a quorum had acknowledged.
+    /// The start of the lease that was granted then: the send time of the last round that a quorum had acknowledged.
     lease_start: Option<Timestamp>,
     /// The highest applied index that it has reported.
     applied: u64,
-    /// Set once it is declared dead or to be fenced: it gets no more grants.
+    /// Set once the leader has decided to declare the server dead or to fence it. The server gets no more grants.
     death_proposal: Option<DeathProposal>,
-    /// After its takeover wait, nothing is due for this long.
+    /// How long after the end of the takeover wait the next step is due, for example because of a failover delay.
     delay: Duration,
-    /// Set while some of its groups may be revoked at any moment: it gets no grants.
+    /// Set while a proposal to revoke some of the server's groups may still be committed. The server gets no grants
+    /// meanwhile.
     revocation: Option<Revocation>,
-    /// How long after its takeover wait the last revocation was proposed.
+    /// When the last revocation was proposed, counted from the end of the takeover wait.
     revoked_at: Duration,
-    /// The last node of another boot that asked to replace it.
+    /// The last node that asked to replace this incarnation from a different boot: after a reboot, or from a clone.
     successor: Option<Successor>,
-    /// When a successor's admission was last proposed. Grants stop at the first proposal.
+    /// When the leader last proposed to admit the successor. The old incarnation gets no grants from the first such
+    /// proposal on.
     admission_proposed_at: Option<Timestamp>,
     refused: Option<allowance::RefusedRequests>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Revocation {
-    /// The revision of the presence that the proposal depends on.
+    /// The revision of the server's presence that the proposal names. Once the presence has changed, the proposal is
+    /// settled: either it was applied, or it will be refused.
     presence: Revision,
     proposed_at: Timestamp,
 }
@@ -99,15 +103,17 @@ struct Revocation {
 #[derive(Clone, Debug)]
 struct Successor {
     new: NewBoot,
-    /// When this boot first asked.
+    /// When the node of this boot first asked to be admitted.
     since: Timestamp,
-    /// The old incarnation was still sending requests long after that.
+    /// The old incarnation still requested leases long after `since`, so this boot is on another machine.
     is_clone: bool,
 }
 
 impl Slot {
-    /// The successor that is admitted when the lease has run out. A clone's boot proves nothing, so its original is
-    /// declared dead, or fenced, like any other server.
+    /// The successor to admit once the old incarnation's lease has run out; `None` if the server has not rebooted.
+    ///
+    /// A clone does not count, because its boot does not prove that the original has stopped. If the original goes
+    /// silent, it is declared dead or fenced like any other server.
     fn rebooted(&self) -> Option<&NewBoot> {
         let successor = self.successor.as_ref().filter(|successor| !successor.is_clone);
         successor.map(|successor| &successor.new).filter(|new| new.incarnation > self.incarnation)
@@ -143,23 +149,28 @@ impl Grantor {
 
     /// Applies a timing change.
     pub fn set_times(&mut self, times: EffectiveTiming) {
-        // The previous leader may already have granted the longer leases.
+        // A server that has no grant from this leader may hold a lease from the previous leader, which may already have
+        // used the longer lease period.
         let longer = times.waited.lease.saturating_sub(self.timings.waited.lease);
         let slots = self.leading.iter_mut().flat_map(|leading| leading.table.values_mut());
         for slot in slots.filter(|slot| slot.last_granted.is_none()) {
-            // Repeated changes do not add up: no earlier lease began after the server entered the table (R2).
+            // Cap the extension, so that repeated changes do not add up. An earlier leader's lease cannot have begun
+            // after the server entered the table (R2).
             let latest = slot.entered_at + times.waited.lease;
             slot.expires_at = slot.expires_at.max(latest.min(slot.expires_at + longer));
         }
         self.timings = times;
     }
 
-    /// Takes the lease bounds from the registry: before [`GrantorEvent::Elected`], and after each change.
+    /// Reads the lease bounds from the registry. Call this before [`GrantorEvent::Elected`], and after each change of
+    /// the registry.
     pub fn set_bounds(&mut self, registry: &State, now: Timestamp) {
         self.bounds.update(registry, now);
     }
 
-    /// Takes the barriers and delays from the registry, after each change. It includes no entry after `index`.
+    /// Reads the barriers and delays from the registry. Call this after each change of the registry.
+    ///
+    /// `registry` must not include any log entry after `index`.
     pub fn set_registry(&mut self, registry: &Arc<State>, index: u64, wall: WallTime, now: Timestamp) {
         self.barriers.update(registry, index, now);
         self.delays.update(registry, self.timings.timing.lease, wall, now);
@@ -175,8 +186,8 @@ impl Grantor {
         self.leading.as_ref().map(|leading| leading.term)
     }
 
-    /// The servers that can be given a group: those whose lease was renewed within `max_age`, and whose store keeps
-    /// up.
+    /// The servers that can be given a group: their lease was renewed within `max_age`, and they are not behind in
+    /// applying the log.
     #[must_use]
     pub fn fit(&self, now: Timestamp, max_age: Duration) -> Vec<ServerName> {
         let Some(leading) = &self.leading else { return Vec::new() };
@@ -192,8 +203,9 @@ impl Grantor {
             .collect()
     }
 
-    /// The latest lease expiry of a server whose grants are withheld for fencing; `None` if they are not, or
-    /// if this server is not the leader.
+    /// The latest time at which a server's lease can expire, while its grants are withheld for fencing.
+    ///
+    /// `None` if its grants are not withheld, or if this server is not the leader.
     #[must_use]
     pub fn withheld_until(&self, server: &ServerName) -> Option<Timestamp> {
         let slot = self.leading.as_ref()?.table.get(server)?;
@@ -240,7 +252,7 @@ impl Grantor {
                 return self.checked(actions, now);
             }
             GrantorEvent::JudgementRefused(server) => self.set_declared_dead(&server, None),
-            // It may still be committed, so grants stay withheld.
+            // The proposal may still be committed, so grants stay withheld.
             GrantorEvent::JudgementUnclear(server) => {
                 self.set_declared_dead(&server, Some(DeathProposal::Unclear))
             }
@@ -248,14 +260,14 @@ impl Grantor {
         Vec::new()
     }
 
-    /// A leader whose last acknowledged round is older has lost its quorum.
+    /// The leader assumes that it has lost its quorum when its last acknowledged round is older than this.
     fn quorum_timeout(&self) -> Duration {
         self.timings.timing.lease * 3 / 4
     }
 
     fn on_confirmed(&mut self, sent: Timestamp, now: Timestamp) {
         let timeout = self.quorum_timeout();
-        // A round from an earlier term as leader proves nothing for this one.
+        // Ignore a round that this server sent in an earlier term as leader: it proves nothing about the current term.
         let Some(leading) = self.leading.as_mut().filter(|leading| sent >= leading.elected_at) else {
             return;
         };
@@ -267,7 +279,10 @@ impl Grantor {
         }
     }
 
-    /// R2: a server that enters the table, heard or not, may hold a full lease from this moment.
+    /// Updates the table to match `members`.
+    ///
+    /// R2: an earlier leader may just have renewed any server's lease. So a server that enters the table is assumed to
+    /// hold a full lease from this moment, whether or not this leader has heard from it.
     fn fill_table(&mut self, now: Timestamp) {
         let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
@@ -281,7 +296,7 @@ impl Grantor {
         for (server, incarnation) in &self.members {
             let known = leading.table.get(server).is_some_and(|slot| slot.incarnation == *incarnation);
             if !known {
-                // A new incarnation of a known server: the old one's lease still counts.
+                // If this is a new incarnation of a known server, the old incarnation's lease still counts.
                 let old = leading.table.get(server).map_or(now, |slot| slot.expires_at);
                 let lease = self.bounds.bound_for(server, waited).lease;
                 let until = if planted::is(Planted::EmptyTable) { old } else { old.max(now + lease) };
@@ -306,12 +321,16 @@ impl Grantor {
         }
     }
 
-    /// A server that has been in the table since the election, without a grant, can only hold an earlier
-    /// leader's lease.
+    /// Shortens the leases that `fill_table` assumed, because the voters have reported that no earlier leader sent an
+    /// acknowledged round after `sent`.
+    ///
+    /// This applies to a server that has been in the table since the election and has had no grant from this leader. It
+    /// can only hold an earlier leader's lease, which ends at most one lease period after `sent`.
     fn shorten_inherited_leases(&mut self, sent: Timestamp, now: Timestamp) {
         let waited = LeaseBound::of(&self.timings.waited);
         let Some(leading) = &mut self.leading else { return };
-        // An election or a tie-break after the loss of one server takes less than a lease.
+        // An election or a tie-break after the loss of one server takes less than a lease. A longer gap means that the
+        // cluster was without a quorum, so the other servers get time to return.
         let gap = leading.elected_at.since(sent);
         if gap > self.timings.timing.lease {
             self.delays.on_quorum_regained(gap, now);
@@ -339,7 +358,8 @@ impl Grantor {
         self.note_request(&server, is_current && request.healthy && !behind, now);
         let leading = self.leading.as_mut()?;
         let slot = leading.table.get_mut(&server)?;
-        // R5: only the incarnation that the registry knows. R4: not after it was declared dead.
+        // R5: grant only to the incarnation that the registry knows. R4: grant nothing once the leader has decided to
+        // declare it dead, to replace it, or to revoke its groups.
         let other = slot.incarnation != request.incarnation && !planted::is(Planted::AnyIncarnation);
         let withheld = slot.death_proposal.is_some()
             || slot.admission_proposed_at.is_some()
@@ -347,11 +367,11 @@ impl Grantor {
         if other || withheld && !planted::is(Planted::NotWithheld) {
             return None;
         }
-        // Nor while the registry has a fencing request for it, from any source.
+        // Grant nothing while the registry has a request to fence the server, whoever made that request.
         if self.fences.withheld.contains(&server) {
             return None;
         }
-        // R8: a half-hung node must not keep its lease.
+        // R8: a node that is partly hung, or is behind in applying the log, must not keep its lease.
         let half_hung = !request.healthy && !planted::is(Planted::Unhealthy);
         if half_hung || behind && !planted::is(Planted::Behind) {
             return None;
@@ -364,7 +384,8 @@ impl Grantor {
         let lease = self.bounds.grant(&server, self.timings.granted, now);
         let left = lease.checked_sub(age).filter(|left| !left.is_zero())?;
         slot.expires_at = slot.expires_at.max(now + left);
-        // R45: a server that is down holds no lease. It has the time of one to be readmitted and to ask again.
+        // R45: an awaited server counts as down, so it gets no grant until it is readmitted. Its expiry was still
+        // extended above, which gives it about one lease period to be readmitted and to ask again.
         if let Some(boot) = self.delays.awaited_boot(&server) {
             slot.delay = Duration::ZERO;
             let new = NewBoot { incarnation: slot.incarnation, boot };
@@ -380,8 +401,10 @@ impl Grantor {
         Some(GrantorAction::Grant { to: server, grant })
     }
 
-    /// R4: the last entry that concerns a server. `None` if it needs the whole log, as while this leader has not seen
-    /// all that earlier ones decided.
+    /// R4: the last log entry that concerns a server, which it must apply before a grant takes effect.
+    ///
+    /// `None` if the server must apply the whole log, for example while this leader has not yet applied everything that
+    /// earlier leaders decided.
     fn barrier(&mut self, server: &ServerName, last_log: u64, now: Timestamp) -> Option<u64> {
         let inherited = *self.leading.as_mut()?.inherited_log.get_or_insert(last_log);
         self.barriers
@@ -399,8 +422,10 @@ impl Grantor {
         }
     }
 
-    /// R5: a machine that has rebooted sends no requests of its old incarnation. Half a lease allows for
-    /// requests in flight.
+    /// R5: reports the successor as a clone if the old incarnation is still requesting leases.
+    ///
+    /// A machine that has really rebooted cannot send requests from its old incarnation. Requests within half a lease
+    /// of the successor's first request do not count, because they may have been in flight.
     fn detect_clone(
         &mut self,
         server: &ServerName,
@@ -421,13 +446,14 @@ impl Grantor {
         (!expired.is_empty()).then_some(GrantorAction::ExpireBounds(expired))
     }
 
-    /// Grants resume when a fencing was abandoned, or concerns another incarnation.
+    /// Takes the fencing state from the registry. A server gets grants again if its fencing was abandoned, or concerns
+    /// another incarnation.
     fn set_fences(&mut self, fences: Fences, now: Timestamp) {
         let before = std::mem::replace(&mut self.fences, fences);
         let freed: Vec<_> = before.withheld.difference(&self.fences.withheld).cloned().collect();
         for server in freed {
             self.set_declared_dead(&server, None);
-            // It has the time of one lease to ask again, before it is fenced anew.
+            // Give the server one lease period to request a lease, before it is fenced again.
             let slot = self.leading.as_mut().and_then(|leading| leading.table.get_mut(&server));
             if let Some(slot) = slot.filter(|_| self.delays.has_policies()) {
                 slot.expires_at = slot.expires_at.max(now + self.timings.timing.lease);
@@ -445,7 +471,8 @@ impl Grantor {
         if self.committed.back().is_none_or(|(_, last)| index > *last) {
             self.committed.push_back((now, index));
         }
-        // Keep the newest entry that is older than a lease: every server must have applied it.
+        // Of the commits that are more than a lease old, keep only the newest. A server that has not applied that entry
+        // is behind.
         while self.committed.get(1).is_some_and(|(at, _)| now.since(*at) > self.timings.timing.lease) {
             self.committed.pop_front();
         }

@@ -8,8 +8,11 @@
 //!  lease expires at r + left                       declares it dead at until + guard budget + margin
 //! ```
 //!
-//! The request precedes the grant, so the lease expires on the holder first, however the network delays the
-//! messages: `r + left` is never after `c + lease`.
+//! A *round* is one exchange in which a quorum confirms to the leader that it still leads.
+//!
+//! The holder counts `left` from the moment at which it sent its request, which is before the grantor computed `left`.
+//! So `r + left` is never after `c + lease`: the lease expires on the holder no later than on the grantor, however long
+//! the network delays the messages.
 
 mod barriers;
 pub mod bounds;
@@ -35,7 +38,8 @@ pub struct Request {
     pub seq: u64,
     /// The last log entry that the server has applied and acted on (R8).
     pub applied: u64,
-    /// The health of the synchronisation service, according to its second monitor (R8).
+    /// False if the node's hang detection has found that its group actors do not respond. The leader then refuses the
+    /// renewal (R8).
     pub healthy: bool,
 }
 
@@ -45,7 +49,7 @@ pub struct Grant {
     pub incarnation: Incarnation,
     /// The request that this answers.
     pub seq: u64,
-    /// How long the lease lasts, counted from the sending of that request.
+    /// How long the lease lasts, counted from when the holder sent that request.
     #[serde(with = "millis")]
     pub left: std::time::Duration,
     /// The grant takes effect once the holder has applied this log entry (R4).
