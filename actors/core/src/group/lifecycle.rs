@@ -9,17 +9,19 @@
 //!                     decides the next step)                because it may still be running)
 //! ```
 //!
-//! A resource has at most one operation in progress, except that a stop overtakes a start. Independent
-//! resources proceed in parallel.
+//! A resource has at most one operation in progress, except that a stop may interrupt a start. Independent resources
+//! proceed in parallel.
 //!
-//! A monitor may restart part of a running group: its recovery target and that target's dependants stop in
-//! reverse order and start again, while the rest keeps running. A lost mirrored disk restarts its dependants
-//! in the same way, because their open files never recover (R34).
+//! A monitor may restart part of a running group: its recovery target and that target's dependants stop in reverse
+//! order and start again, while the rest keeps running. When a mirrored disk is lost, its dependants restart in the
+//! same way, because the files that they have open never recover (R34).
 //!
-//! A failure that may be transient is retried indefinitely, with back-off. If no running program would be
-//! interrupted, the other servers are tried again too. Meanwhile the members that still run keep their local restarts.
+//! A failure that may be transient is retried indefinitely, with back-off. The group also tries the other servers
+//! again, provided that moving it would interrupt no running program. During the back-off, the members that still run
+//! are restarted locally as usual if they fail.
 //!
-//! The diagram is about the critical members. A non-critical member has a back-off of its own (`non_critical`).
+//! The diagram applies to the critical members. A non-critical member fails on its own, and has its own back-off (see
+//! `non_critical`).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -57,16 +59,16 @@ enum Phase {
 /// The local state of a monitor whose recovery target is in the group.
 #[derive(Clone, Debug, Default)]
 struct MonitorRecovery {
-    /// Restarts used here.
+    /// How many restarts the monitor has used on this server.
     restarts: u32,
-    /// The registry has counters to reset once the targets are stable.
+    /// The registry has counters for this monitor, which must be reset once its targets are stable.
     has_counters: bool,
-    /// It has reported a failure, and no recovery since.
+    /// The monitor has reported a failure, and no recovery since.
     failing: bool,
-    /// The resources that it recovers. Empty until its first failure, which means all of them.
+    /// The resources that the monitor restarts. Empty until its first failure; an empty list stands for all resources.
     targets: Vec<ResourceName>,
-    /// A persistent failure (detail, restart limit) that arrived during another operation and is handled
-    /// after it.
+    /// A persistent failure that arrived during another operation, and is handled once that operation has ended. Holds
+    /// the failure's detail and the monitor's restart limit.
     deferred: Option<(String, u32)>,
     /// The time of its last failure or recovery.
     last_change: Timestamp,
@@ -79,13 +81,15 @@ pub struct Lifecycle {
     config: GroupConfig,
     /// The configuration in the registry.
     wanted: GroupConfig,
-    /// A configuration that arrived before [`Event::Begin`], and applies to the resources that are adopted then.
+    /// A configuration that arrived before [`Event::Begin`]. It is applied at that event, once the running resources
+    /// have been adopted.
     pending: Option<Box<GroupConfig>>,
     server: ServerName,
     order: GroupOrder,
     phase: Phase,
     resources: BTreeMap<ResourceName, Resource>,
-    /// A member without an entry is critical. A removed member keeps its entry until it has stopped.
+    /// The policies of the members. A member without an entry is critical. A member that was removed from the
+    /// configuration keeps its entry until it has stopped.
     policies: MemberPolicies,
     monitors: BTreeMap<MonitorName, MonitorRecovery>,
     /// The resources being stopped for a monitor, a lost disk or a configuration change. Cleared once all
@@ -135,8 +139,10 @@ impl Lifecycle {
         }
     }
 
-    /// Loads this server's failures from earlier ownerships, so that FAILURE_INTERVAL spans a failover and
-    /// failback. `wall` is the wall-clock time at `now`.
+    /// Loads the failures that this server had in earlier ownerships of the group. `wall` is the wall-clock time at
+    /// `now`.
+    ///
+    /// They still count towards `FAILURE_INTERVAL` after the group has failed over and come back.
     #[must_use]
     pub fn remembering(
         mut self,
@@ -194,13 +200,13 @@ impl Lifecycle {
         self.resources.values().filter_map(|r| r.due.or(r.patience)).min().filter(|_| self.phase == Phase::Up)
     }
 
-    /// Whether it was started and its check has not succeeded yet.
+    /// Whether the resource has been started, but its check has not succeeded yet.
     #[must_use]
     pub fn settles(&self, resource: &ResourceName) -> bool {
         self.resources.get(resource).is_some_and(Resource::settles)
     }
 
-    /// Whether it is being stopped for a local restart.
+    /// Whether the resource is being stopped for a local restart.
     #[must_use]
     pub fn is_restarting(&self, resource: &ResourceName) -> bool {
         self.restart.contains(resource)
@@ -219,7 +225,7 @@ impl Lifecycle {
         &self.wanted
     }
 
-    /// The configuration that this ownership runs.
+    /// The configuration in effect, in which a running resource keeps the settings that it was started with.
     #[must_use]
     pub fn config(&self) -> &GroupConfig {
         &self.config
@@ -272,8 +278,8 @@ impl Lifecycle {
             }
             Event::LearnsByAStart(name) if self.is_wanted_up(&name) => self.restart_to_reload(&name),
             Event::Release if matches!(self.phase, Phase::Up | Phase::Waiting) => {
-                // If released before `Begin`, the resources' states are unknown, so all are stopped. A stop
-                // that failed during a monitor's restart is retried.
+                // If the release comes before `Begin`, the states of the resources are unknown, so all of them are
+                // stopped. A stop that failed during a monitor's restart is tried again.
                 let waiting = self.phase == Phase::Waiting;
                 for resource in self.resources.values_mut() {
                     resource.pause = None;
@@ -348,7 +354,7 @@ impl Lifecycle {
                 self.on_resumed(&stopped, isolated_for, now);
             }
             Event::Restart(name) if self.phase == Phase::Up && self.resources.contains_key(&name) => {
-                // A failure would block the start.
+                // Clear an earlier failure first, because it would block the start.
                 if self.is_non_critical(&name) {
                     self.end_pause(&name, &mut actions);
                 } else if self.failed.is_some() {
@@ -358,7 +364,7 @@ impl Lifecycle {
             }
             Event::Reset => {
                 self.reset_counters();
-                // An operator's reset retries whatever has failed at once.
+                // After an operator's reset, everything that has failed is retried at once.
                 let has_ended_pause = self.end_pauses(|_| true, &mut actions);
                 if self.failed.is_some() {
                     self.retry_failed(now);

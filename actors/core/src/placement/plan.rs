@@ -1,9 +1,12 @@
 //! The placement decision: a pure function from a registry snapshot to commands.
 //!
-//! The Raft leader runs it over all units together: it fills the server pools, releases the units that must
-//! move or stop, and places the unowned ones. A healthy unit is never moved for load balance or for a
-//! preference other than health. Every decision lists the objects that it read (R12), and is refused if one of them has
-//! changed. The function is deterministic, and yields nothing once its decisions have been applied.
+//! The Raft leader runs it over all *units* together. A unit is a group that was configured, or that was generated for
+//! one instance of a resource. Each round has three steps: fill the server pools, release the units that must move or
+//! stop, and place the units that have no owner. A healthy unit is never moved to balance the load, or for any
+//! preference other than health.
+//!
+//! Every decision lists the objects that it read (R12), and is refused if any of them has changed. The function is
+//! deterministic, and returns no further decisions once its decisions have been applied.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,20 +43,23 @@ pub struct Input<'a> {
     pub since_start: Duration,
 }
 
-/// Decides for all units. No time passes here, so a failback with a delay or a window is never due.
+/// Decides for all units. This assumes that no timer has run out, so a failback with a delay or a time window is never
+/// due.
 #[must_use]
 pub fn decide(input: &Input<'_>) -> Vec<Decision> {
     decide_with_withheld(input).0
 }
 
-/// Like [`decide`], and also returns the withheld final actions.
+/// Like [`decide`], and also returns the final actions that were withheld because the cluster cannot lose the server.
 #[must_use]
 pub fn decide_with_withheld(input: &Input<'_>) -> (Vec<Decision>, Vec<WithheldFinalAction>) {
     decide_damped(input, &BTreeSet::new())
 }
 
-/// Like [`decide_with_withheld`], with flap damping: a `damped` server gets a unit only if it was chosen for it, or if no
-/// other server could run the unit as well.
+/// Like [`decide_with_withheld`], with flap damping for the `damped` servers, whose leases have expired repeatedly.
+///
+/// Such a server gets a unit only if it is the unit's chosen destination, or if no other server could run the unit
+/// equally well.
 #[must_use]
 pub fn decide_damped(
     input: &Input<'_>,
@@ -66,7 +72,9 @@ pub fn decide_damped(
 pub(super) fn plan(input: &Input<'_>, damped: &BTreeSet<ServerName>, elapsed: Elapsed) -> Plan {
     let run = |needed_slots| Round::begin(input, damped, elapsed.clone(), needed_slots).with_starts(input);
     let mut round = run(BTreeMap::new());
-    // Releases are decided before starts, so an optional move may have taken the slot of a unit that is down.
+    // `max_concurrent_starts` gives each server a number of slots for starts. Releases are decided before starts, so an
+    // optional move may have taken a slot that a unit which is down needs. If so, the round runs again without optional
+    // moves to that server.
     let destinations = round.board.admitted_moves.iter();
     let needed_slots: BTreeMap<_, _> =
         destinations.filter_map(|to| Some((*to, round.board.starts_if_overbooked(*to)?))).collect();
@@ -117,7 +125,8 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Fills the server pools. Units that depend on pools wait until that has been applied.
+/// Decides which server is in which pool; `None` if nothing changes. Units that depend on pools wait until this
+/// decision has been applied.
 fn fill_pools(state: &State) -> Option<Decision> {
     if state.pools.is_empty() && state.pool_members.is_none() {
         return None;
@@ -152,8 +161,10 @@ fn fill_pools(state: &State) -> Option<Decision> {
     })
 }
 
-/// R45: an awaited server stays in its pool for the groups that wait for it, unless another group of that pool has
-/// no server without its replacement.
+/// R45: whether an awaited server stays in its pool, so that it can return to the groups that wait for it.
+///
+/// It loses its place if a group of that pool was already revoked from it, and has no other server to run on. Another
+/// server can then take that place.
 fn keeps_its_pool(state: &State, server: &ServerName) -> bool {
     let pool = pools::pool_of(state, server);
     let is_pooled =
