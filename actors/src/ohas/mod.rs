@@ -45,9 +45,11 @@ impl Parts {
     }
 }
 
-/// The root supervisor spec, in start order. It is one for one, so that a bug in the control plane does not
-/// cause an outage. When the restart limit is exceeded, the node exits and the guard starts a new
-/// incarnation. Slow work runs on other threads than leases and Raft.
+/// The root supervisor's spec, with its children in start order.
+///
+/// The strategy is one for one: a child that fails restarts alone, so a bug in the control plane does not cause an
+/// outage. If the restart limit is exceeded, the node exits and the guard starts a new incarnation. Slow work runs on
+/// its own threads, apart from leases and Raft.
 pub fn children(context: &Arc<Context>, parts: &Parts) -> SupervisorSpec {
     if !context.options.role.runs_groups() {
         return witness::children(context, &parts.sync);

@@ -1,4 +1,5 @@
-//! Failover. Real actors and Raft, fake machines and links. Rules R1 to R8 and R13.
+//! Failover in a simulated cluster: the actors and Raft are real, and the machines and links are fakes. Covers rules R1
+//! to R8 and R13.
 
 use std::time::Duration;
 
@@ -49,7 +50,8 @@ async fn a_lost_server_is_taken_over_and_comes_back() {
     cluster.assert_one_owner_at_a_time();
 }
 
-/// R2a: the voters know when the lost leader's last lease expires.
+/// R2a: the voters know when the lost leader's last lease expires, so the new leader need not wait for a full lease
+/// from its election.
 #[tokio::test(start_paused = true)]
 async fn the_loss_of_the_leader_takes_no_longer_than_any_other() {
     let cluster = three().await;
@@ -186,7 +188,7 @@ async fn a_server_on_standby_is_emptied_keeps_its_vote_and_takes_groups_again_wh
     propose(&cluster, "mimi", standby(None)).await;
     cluster.until_online("web", &servers(&["lala", "mimi"])).await;
     cluster.assert_one_owner_at_a_time();
-    // Its vote is needed now, and counts.
+    // With another server dead, the quorum needs the vote of the server on standby.
     let third = if cluster.online("web").unwrap().as_str() == "lala" { "mimi" } else { "lala" };
     cluster.kill_machine(&third.into()).await;
     let soon = WallTime(cluster.machine(&kiki).wall().0 + 500);
@@ -220,7 +222,7 @@ async fn r11_a_cut_off_leader_reads_and_commits_nothing() {
     let leader = cluster.leader().unwrap();
     cluster.isolate(std::slice::from_ref(&leader));
     let node = cluster.node(&leader).unwrap();
-    // Its own metrics may still show it as leader; neither reads nor writes may trust them.
+    // The node's own Raft metrics may still show it as the leader. Neither reads nor writes may rely on that.
     assert!(node.read().await.is_err(), "a read needs a quorum");
     let command = Command::StopGroup { group: "web".into(), force: false };
     let written = node.propose(Author::Operator("test".into()), command, None, Vec::new()).await;

@@ -1,8 +1,8 @@
 //! Renews this server's lease and, on the Raft leader, grants all leases.
 //!
-//! Started by the sync supervisor; owns the core's [`Holder`] and [`Grantor`], and a restart loses both. The
-//! new holder requests again while the guard still counts the old lease. The new grantor assumes that every
-//! server holds a full lease (R2).
+//! The sync supervisor starts this actor. It owns the core's [`Holder`] and [`Grantor`], and loses both when it
+//! restarts. That is safe: the guard still counts down the old lease while the new holder requests another, and the new
+//! grantor assumes that every server holds a full lease (R2).
 
 mod adaptive_detect;
 mod asking;
@@ -55,7 +55,7 @@ pub enum LeaseMsg {
     Beat,
     /// The registry has changed.
     Registry,
-    /// The log was applied further.
+    /// More of the log has been applied.
     Applied,
     /// A peer's lease request, received on this path.
     Ask(ServerName, NetworkName, Request),
@@ -63,7 +63,7 @@ pub enum LeaseMsg {
     Call(ServerName, Request, RpcReplyPort<Option<Grant>>),
     /// A grant from the leader.
     Granted(Grant),
-    /// A grant combined with a heartbeat on this path.
+    /// A grant that also counts as a heartbeat on this path.
     Renewed(PathKey, Grant),
     /// A quorum has acknowledged the round sent at this time, in this term (R1, R3).
     Confirmed(Timestamp, Term),
@@ -71,16 +71,16 @@ pub enum LeaseMsg {
     RaftLate,
     /// An event of the quorum check.
     Roll(QuorumCheckEvent),
-    /// No leader before this term sent a round after this time (R2a).
+    /// No leader of an earlier term than this one sent a round after this time (R2a).
     Youngest(Term, Timestamp),
-    /// A server reports that nothing from before this incarnation still runs on it (R21).
+    /// A server reports that nothing that its earlier incarnations started is still running (R21).
     Stopped(ServerName, Incarnation),
-    /// A node asks to replace a server's incarnation that is up under another boot id (R5).
+    /// A node with a new boot id asks to replace an incarnation that the registry still has as up (R5).
     Booted(ServerName, NewBoot),
     /// The result of proposing that a server is dead.
     Judged(ServerName, Result<(), RegistryError>),
-    /// Asks until when a server whose renewals are withheld may hold a lease; `None` if they are not
-    /// withheld.
+    /// Asks for the latest time at which a server's lease can expire, while its renewals are withheld for fencing. The
+    /// reply is `None` if they are not withheld.
     Withheld(ServerName, RpcReplyPort<Option<Timestamp>>),
     /// It may be this server's turn to stand for election.
     Turn,
@@ -104,7 +104,8 @@ pub struct State {
     timing_transition: TimingTransition,
     /// Every node has restarted since the timing was changed.
     all_restarted: bool,
-    /// The earlier timing, according to the registry.
+    /// The timing before the last change, according to the registry. Used only while the registry keeps no lease
+    /// bounds, which is below level 11.
     previous_timing: Option<Timing>,
     /// The timing in effect.
     timing: Timing,
@@ -113,17 +114,17 @@ pub struct State {
     quorum_checker: QuorumChecker,
     quorum_check_timeout: Alarm,
     raft_round_timeout: Alarm,
-    /// Since when every configured server has been renewing its lease, while this one leads.
+    /// On the leader: the time since which every configured server has been renewing its lease.
     complete_since: Option<Timestamp>,
-    /// Limits the lease RPCs in flight per leader, so that calls unanswered by the previous leader block
-    /// nothing.
+    /// Limits the lease RPCs in flight to the named leader. A new leader gets new permits, so that calls which the
+    /// previous leader never answered do not block calls to the new one.
     rpc_permits: (Option<ServerName>, Arc<tokio::sync::Semaphore>),
     ticks: u64,
-    /// Grants double as heartbeats: see [`asking`].
+    /// Whether grants also count as heartbeats: see [`asking`].
     grants_as_heartbeats: bool,
     /// Each peer's last request, and the path on which it arrived first.
     last_requests: BTreeMap<ServerName, ((Incarnation, u64), NetworkName)>,
-    /// Peers heard since this actor started; only their silence is meaningful.
+    /// The peers that were heard since this actor started. Only such a peer can be reported as silent.
     heard: BTreeSet<ServerName>,
     /// This tick's lease request and its recipient.
     pending_request: Option<(ServerName, Request)>,
@@ -204,8 +205,9 @@ impl Actor for LeaseActor {
             LeaseMsg::Registry => state.on_registry_changed(&me),
             LeaseMsg::Applied => state.on_applied_changed(&me),
             LeaseMsg::Ask(server, path, request) => {
-                // A request arrives on every path, and only the first is answered, on its path. When grants
-                // double as heartbeats, each one is answered, to show which paths work.
+                // The same request arrives once on every path. Normally only the first copy is answered, on the path
+                // that it came by. When grants also count as heartbeats, every copy is answered, to show which paths
+                // work.
                 let asked = (request.incarnation, request.seq);
                 if state.grants_as_heartbeats
                     || state.last_requests.get(&server).is_none_or(|(before, _)| *before != asked)
@@ -250,7 +252,7 @@ impl Actor for LeaseActor {
                 state.drive_grantor(&me, GrantorEvent::Stopped { server, before });
             }
             LeaseMsg::Booted(server, new) => {
-                // The requester may have read a stale registry.
+                // Check again that it needs admission, because the requester may have read a stale registry.
                 if boot::needs_admission(&state.context.state(), &server, &new.boot) {
                     state.drive_grantor(&me, GrantorEvent::Booted { server, new });
                 }
@@ -326,7 +328,7 @@ impl State {
 
     fn on_applied_changed(&mut self, me: &ActorRef<LeaseMsg>) {
         let applied = *self.context.applied.borrow();
-        // The barriers must be as recent as this index.
+        // Update the barriers first: they must reflect every entry up to this index before the grantor learns of it.
         if !Arc::ptr_eq(&self.registry, &self.context.state()) {
             self.on_registry_changed(me);
         }
@@ -393,7 +395,9 @@ impl State {
         }
     }
 
-    /// R4: a grant's barrier may be the leader's last log index at the time of the request.
+    /// Builds the grantor's event for a request; `None` if this server does not lead.
+    ///
+    /// R4: the event includes the leader's last log index at this moment, because the grant may need it as its barrier.
     fn request_event(&self, server: ServerName, request: Request) -> Option<GrantorEvent> {
         self.grantor.term()?;
         let last_log = self.context.raft.borrow().as_ref()?.last_log_index();
@@ -484,7 +488,8 @@ impl State {
             GrantorAction::Revoke { server, incarnation, groups, presence, silent } => {
                 self.revoke((server, incarnation), groups, presence, silent);
             }
-            // A server never fences itself; another leader will if necessary. Isolation alone would not make way for one.
+            // A server never fences itself; another leader does that if necessary. But isolation leaves this node
+            // running, so it would remain the leader. An isolated leader therefore asks its guard to stop it.
             GrantorAction::Fence { server, .. } if server == *self.context.me() => {
                 if self.context.is_isolated() {
                     self.context.ports.guard.stand_down("this leader cannot renew its own lease");
@@ -501,7 +506,7 @@ impl State {
         }
     }
 
-    /// Publishes the leadership and the fit servers for placement.
+    /// Publishes, for placement, whether this server leads and which servers can be given groups.
     fn publish(&self) {
         let now = self.context.ports.clock.now();
         let timeout = self.timing.path_lost;
