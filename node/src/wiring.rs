@@ -104,13 +104,13 @@ pub enum NodeError {
     System(&'static str, std::io::Error),
 }
 
-/// `tasuki node`: runs until the guard ends it. Must be called before there is a second thread.
+/// `tasuki node`: runs until the guard ends it. Must be called while the process has only one thread.
 pub fn run(data: &Path, run: &Path) -> ExitCode {
     if let Err(error) = guard::die_with_parent() {
         eprintln!("{error}");
         return ExitCode::FAILURE;
     }
-    // The synchronisation service shares this process, and must not wait for paging.
+    // Leases and heartbeats are handled in this process, and must not wait for memory to be paged in.
     let locked = scheduling::keep_touched_memory();
     scheduling::return_large_blocks();
     if let Err(why) = tasuki_system::exec::use_small_trampoline() {
@@ -137,7 +137,8 @@ pub fn run(data: &Path, run: &Path) -> ExitCode {
     }
 }
 
-/// Each component is created inside its runtime, so that the tasks that it spawns run there.
+/// Builds and runs the node. Each component is created inside the runtime that it belongs to, so that the tasks that it
+/// spawns run there too.
 async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), NodeError> {
     let guard = in_runtime(&handles.sync, SystemGuard::connect).map(Arc::new)?;
     if recover::is_unfinished(data) {
@@ -152,8 +153,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
         () = drill::stay_silent(run) => {}
         () = guard.stop_requested() => return Ok(()),
     }
-    // Check for a clone before sending to any peer. A machine that holds a lease is the original, and must
-    // not be delayed.
+    // Before sending anything to a peer, check that this machine is not a clone of a running server. Skip the check if
+    // the guard holds a lease: this machine is then the original, and must not be delayed.
     if guard.held_nothing() {
         tokio::select! {
             () = clones::stay_out_if_clone(identity.server(), own_addresses(&config, &identity)) => {}
@@ -242,7 +243,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     let injector =
         drill::Injector { node: node.clone(), server, layout, guard: guard.client(), cuts: cuts.clone() };
     let drills = handles.work.spawn(injector.run());
-    // From here on, an empty store means that its data was lost (R23).
+    // This marker records that the store exists. If a later start finds the store empty, its data was lost (R23).
     fs::write(&made, b"").map_err(|e| NodeError::System("the data directory", e))?;
 
     let fleet = Arc::new(PeerFleet::new(identity.clone()));
@@ -275,7 +276,7 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     match LocalRoles::of_this_server() {
         Ok(roles) if roles.is_empty() => {}
         Ok(roles) => {
-            // Next to the run directory, which only root may enter: `/run/tasuki.sock`.
+            // The socket, `/run/tasuki.sock`, is beside the run directory, because only root may enter that directory.
             let socket_path = run.with_extension("sock");
             drop(handles.faces.spawn(serve_user_socket(
                 socket_path,
@@ -343,7 +344,8 @@ async fn serve(data: &Path, run: &Path, handles: RuntimeHandles) -> Result<(), N
     // Let the reply to a stop request go out, but do not wait for streams.
     let _who_is_not_told_by_then_sees_it = timeout(REPLY_DRAIN_TIMEOUT, join(tcp, uds)).await;
     exit_log::begin_exit();
-    // Before the runtimes end, or the supervisors would restart the actors that end with them.
+    // Stop the actors before the runtimes end. Otherwise the supervisors would restart each actor that ends with its
+    // runtime.
     node.abandon().await;
     Ok(())
 }
@@ -442,8 +444,8 @@ impl TimeoutUsers {
     }
 }
 
-/// Follows the configuration in the registry: applies timeouts and addresses, and saves it for the next
-/// start.
+/// Follows the configuration in the registry. Applies its timeouts and addresses, and saves the configuration for the
+/// node's next start.
 async fn follow_config(
     data: PathBuf,
     mut bootstrap: Bootstrap,
@@ -454,7 +456,7 @@ async fn follow_config(
 ) {
     let mut registry = node.watch();
     let (mut seen, mut times) = (None, None);
-    // The configuration in effect, while it is not the saved one.
+    // The configuration in effect, if it differs from the one that is saved in the bootstrap file.
     let mut adopted = Some(at_start).filter(|config| config != bootstrap.config());
     while registry.changed().await.is_ok() {
         let now = registry.borrow_and_update().clone();
@@ -471,7 +473,8 @@ async fn follow_config(
             continue;
         }
         seen = version;
-        // The profile adopted at start-up applies until the local registry copy has caught up with it.
+        // The profile that the node adopted at start-up may be newer than the local copy of the registry. Keep using
+        // the profile until the registry has caught up.
         if node.context().newer_profile(&now).is_some() {
             continue;
         }
@@ -483,7 +486,7 @@ async fn follow_config(
             Bootstrap::Found { config: old, text } => (*old, *text) = (config, None),
             Bootstrap::Join { config: old, .. } => *old = config,
         }
-        // The data directory may be stalled.
+        // The data directory's disk may be stalled, so let the runtime's other tasks continue during the save.
         if let Err(error) = tokio::task::block_in_place(|| bootstrap.save(&data)) {
             tracing::warn!(%error, "cannot save the configuration for the next start");
         }

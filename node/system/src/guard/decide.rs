@@ -1,5 +1,7 @@
-//! The guard's state machine: when to stop everything, and when to start a node. It has no clock and does no
-//! I/O. If the node has handed over a policy, lease expiry leads to [`isolation`] first.
+//! The guard's state machine, which decides when to stop everything and when to start a node.
+//!
+//! It has no clock and does no I/O. If the node has handed over an isolation policy, lease expiry leads to
+//! [`isolation`] first, instead of to `Stopping`.
 //!
 //! ```text
 //!        lease expiry, clock jump, request     nothing runs
@@ -11,8 +13,9 @@
 //!     └──► Leaving ────────────────────┘  Stopping ─────────────► Done
 //! ```
 //!
-//! A resource that does not stop must not keep the server out of the cluster (R42). One second after the
-//! budget, `Stopping` ends regardless, and the guard keeps stopping the leftovers while the new node runs.
+//! A resource that does not stop must not keep the server out of the cluster (R42). So, without a watchdog, `Stopping`
+//! ends one second after the guard's budget even if resources still run. The guard starts the new node, and keeps
+//! trying to stop these *leftovers*.
 
 mod event;
 mod isolation;
@@ -48,22 +51,25 @@ pub struct Decider {
     node: Node,
     /// The guard was asked to exit.
     exit_requested: bool,
-    /// The action after an announced shutdown, kept in case the node dies before it completes.
+    /// What the machine does after a shutdown that the node has announced. The guard keeps it in case the node dies
+    /// before the shutdown is complete.
     announced_after_stop: Option<AfterStop>,
-    /// Consecutive nodes that exited soon after their start.
+    /// How many nodes in a row have exited soon after their start.
     early_exits: u32,
-    /// A watchdog resets the machine if something outlasts the budget.
+    /// A watchdog is armed, and resets the machine if a stop takes longer than the budget.
     has_watchdog: bool,
-    /// A node has handed over an isolation policy for what runs.
+    /// A node has handed over an isolation policy for the running resources.
     has_policy: bool,
-    /// That node has died under a lease, and its successor has no policy of its own yet.
+    /// The node that handed over the policy died while the lease was valid, and its successor has not handed over a
+    /// policy yet.
     is_policy_inherited: bool,
     /// The number of isolations so far.
     isolations: u64,
     missed_time: Option<MissedTime>,
     /// When the last event was handled.
     last_event: Timestamp,
-    /// Until then, the node's own reports of hangs describe a pause of the whole machine.
+    /// After a pause of the whole machine, the node mistakes that pause for a hang. Its reports of hangs are ignored
+    /// until this time.
     waking_until: Timestamp,
 }
 
@@ -100,15 +106,16 @@ enum Node {
 
 /// A node that exits within this time of its start counts as an early exit.
 const EARLY_EXIT_WINDOW: Duration = Duration::from_secs(2);
-/// Early exits after which the node is still restarted without a delay.
+/// For this many early exits in a row, the node is restarted without a delay.
 const MAX_IMMEDIATE_RESTARTS: u32 = 3;
 const MAX_RESTART_DELAY: Duration = Duration::from_secs(5);
 /// How long a node may take to exit after it has stopped cleanly.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after a node could not be executed.
 const START_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// How long after its budget the guard waits for resources before it reports them as leftovers. An agent's
-/// `stop` often takes longer than a budget of 50 ms, and that is no reason to block its group.
+/// How long after its budget the guard waits for resources before it reports them as leftovers.
+///
+/// An agent's `stop` often takes longer than a budget of 50 ms, which is no reason to block its group.
 pub const LEFTOVER_GRACE: Duration = Duration::from_secs(1);
 
 impl Decider {
@@ -136,7 +143,8 @@ impl Decider {
         }
     }
 
-    /// With an armed watchdog the guard never goes on beside a leftover: the other servers rely on the reset.
+    /// Sets whether a watchdog is armed. If one is, the guard never carries on while a resource has failed to stop,
+    /// because the other servers rely on the watchdog to reset this machine.
     #[must_use]
     pub fn with_watchdog(self, has_watchdog: bool) -> Self {
         Self { has_watchdog, ..self }
@@ -159,7 +167,8 @@ impl Decider {
         self.lease_end
     }
 
-    /// Whether the stop in progress leaves exempt groups running (R44): a node follows that adopts them.
+    /// Whether the stop in progress leaves exempt groups running (R44). It does so only if a new node will start
+    /// afterwards and adopt them.
     #[must_use]
     pub fn spares_exempt(&self) -> bool {
         matches!(&self.phase, Phase::Stopping { cause, then: AfterCleanup::Serve, .. } if *cause != Cause::Leaving)
@@ -176,8 +185,10 @@ impl Decider {
         self.phase == Phase::Done
     }
 
-    /// When [`Event::Tick`] is due at the latest. It is never before `now`, and it is later than `now` once
-    /// [`Event::AllHeard`] and [`Event::Tick`] have been handled at `now`.
+    /// The latest time at which the caller must send [`Event::Tick`].
+    ///
+    /// The result is never before `now`. Once [`Event::AllHeard`] and [`Event::Tick`] have been handled at `now`, it is
+    /// later than `now`, so the caller does not spin.
     #[must_use]
     pub fn next_tick(&self, now: Timestamp) -> Option<Timestamp> {
         let start = match self.node {
@@ -202,7 +213,8 @@ impl Decider {
         matches!(self.phase, Phase::Serving | Phase::Isolated(_)) && matches!(self.node, Node::Runs { .. })
     }
 
-    /// False once the guard is already killing or isolating everything; the expired lease is then kept only for the watchdog.
+    /// Whether the expiry of the lease still calls for action. It does not once the guard is already killing or
+    /// isolating everything; the expired lease is then kept only for the watchdog.
     fn acts_on_expiry(&self) -> bool {
         match &self.phase {
             Phase::Serving | Phase::Leaving { .. } => true,
@@ -258,7 +270,8 @@ impl Decider {
     }
 
     fn on_heartbeat(&mut self, part: WatchedComponent, at: Timestamp, now: Timestamp) -> Vec<Action> {
-        // A heartbeat from before a pause of the machine would make the next one look late.
+        // Just after a pause of the machine, count a heartbeat from its arrival. If it was sent before the pause, its
+        // own time would make the next heartbeat look late.
         let at = if now < self.waking_until { now } else { at };
         match self.hang_detector.heard(part, at, self.hang_limit(now)) {
             Some(hang) => self.on_hang_detected(hang.to_string(), now),
@@ -266,7 +279,8 @@ impl Decider {
         }
     }
 
-    /// A part that hung was not monitoring either, so the resources' state cannot be trusted.
+    /// Stops everything, because a part of the node that hung was not monitoring the resources either, so their state
+    /// cannot be trusted.
     fn on_hang_detected(&mut self, why: String, now: Timestamp) -> Vec<Action> {
         if !self.watches_node() {
             return Vec::new();
@@ -295,7 +309,8 @@ impl Decider {
         if self.lease_end.is_none() && runs {
             return self.self_fence(Cause::NoLeaseAtStart, now + self.budget);
         }
-        // Two nodes would both act, so the old one, which no guard watches, is killed first.
+        // An earlier guard's node is still alive, and no guard watches it. Kill it before starting a new node, or both
+        // nodes would act.
         if old_node { vec![Action::KillNode] } else { self.tick(now) }
     }
 
@@ -341,8 +356,8 @@ impl Decider {
         self.early_exits = if early { self.early_exits + 1 } else { 0 };
         let leased = self.lease_end.is_some_and(|end| end > now);
         let pause = match self.early_exits.checked_sub(MAX_IMMEDIATE_RESTARTS + 1) {
-            // No backoff under a lease: the resources need a node to renew it, and its expiry bounds the
-            // restarts.
+            // No back-off while the lease is valid: the resources need a node to renew the lease. The restarts cannot
+            // go on for long, because the lease expires if no node renews it.
             _ if leased => Duration::ZERO,
             None => Duration::ZERO,
             Some(more) => (Duration::from_millis(100) * 2_u32.pow(more.min(6))).min(MAX_RESTART_DELAY),
@@ -383,11 +398,11 @@ impl Decider {
         match then {
             AfterCleanup::Acknowledge { id } => {
                 actions.push(Action::Acknowledge { id });
-                // The node may have exited meanwhile, or the guard may have been asked to.
+                // Meanwhile the node may have exited, or the guard may have been asked to exit.
                 actions.extend(self.tick(now));
             }
             AfterCleanup::Serve => {
-                // It was killed on purpose, which is not an early exit.
+                // The guard killed the node on purpose, so this does not count as an early exit.
                 self.early_exits = 0;
                 self.node = Node::Ended { start_at: now };
                 actions.extend(self.tick(now));
@@ -418,9 +433,11 @@ impl Decider {
         }
         actions.extend(match then {
             AfterCleanup::Serve => self.on_all_stopped(now),
-            // No guard follows this one, so every agent gets one whole attempt.
+            // The guard is about to exit, and no other guard will finish the cleanup. So it waits until each remaining
+            // resource has failed to stop at least once, or waits for one that has.
             AfterCleanup::End { .. } if stuck => self.on_all_stopped(now),
-            // R7: never acknowledged. The other servers wait for the lease to expire.
+            // R7: never acknowledge the release of the lease while a resource still runs. The other servers wait for
+            // the lease to expire instead.
             AfterCleanup::Acknowledge { .. } if stuck => self.self_fence(Cause::Leaving, now + self.budget),
             AfterCleanup::End { .. } | AfterCleanup::Acknowledge { .. } => Vec::new(),
         });
@@ -442,7 +459,7 @@ impl Decider {
             }
             Phase::Isolated(_) => self.tick_isolated(now),
             Phase::Stopping { cause, deadline, .. } => {
-                // Once the budget is used up, each attempt may wait for the node for one more.
+                // Once the budget is used up, each further attempt gets a new budget in which to wait for the node.
                 let deadline = if now < *deadline { *deadline } else { now + self.budget };
                 let mut actions = vec![Action::StopAll { cause: cause.clone(), deadline }];
                 if *cause != Cause::GivenBack {
@@ -469,7 +486,7 @@ impl Decider {
         }
     }
 
-    /// The action after the stop, if no new node is to start.
+    /// What the machine does after the stop, if the guard is to exit; `None` if a new node is to start.
     fn exit_action(&self) -> Option<AfterStop> {
         self.announced_after_stop.or(self.exit_requested.then_some(AfterStop::Nothing))
     }
@@ -494,7 +511,7 @@ impl Decider {
             actions.push(Action::KillNode);
         }
         if self.lease_end.is_some() && cause != Cause::GivenBack {
-            // A guard that takes over from here must not trust this lease.
+            // Erase the recorded lease: if this guard dies during the stop, its successor must not trust that lease.
             actions.push(Action::Remember(None));
         }
         actions.push(Action::StopAll { cause: cause.clone(), deadline });
