@@ -54,7 +54,7 @@ cat site.toml >>cluster.toml
 tasuki config push cluster.toml --yes
 await shows '"role":"leader"' postgresql status site
 await shows '("role":"asynchronous".*){2}' postgresql status site
-# A new copy has replayed no commit yet, and a null would not pin the type.
+# A new copy has replayed no commit yet, and a null would not pin the type. The upstream's agent commits every 2 s.
 await shows '"last_commit_ms":[0-9]' postgresql status site
 pin postgresql status site
 await scrape tasuki_postgresql_

@@ -76,6 +76,22 @@ impl Sites {
         self.stage.lab().number(leader.unwrap()["server"].as_str().unwrap()).unwrap()
     }
 
+    /// Commits once more, and expects the status to show the time of that commit.
+    fn check_last_commit(&self) {
+        let now =
+            || self.sql(FIRST, "SELECT floor(extract(epoch FROM now()) * 1000)").parse::<u64>().unwrap();
+        let before = now();
+        self.sql(FIRST, "UPDATE outside SET n = n");
+        let times = || self.stage.instances().into_iter().map(|it| it["last_commit_ms"].as_u64());
+        until("the time of the commit", || times().all(|time| time >= Some(before)));
+        assert!(times().all(|time| time <= Some(now())));
+        assert!(
+            self.stage
+                .tasuki("postgresql status pg")
+                .contains("The last replayed commit of the upstream is from 2")
+        );
+    }
+
     fn kept(&self, server: usize) -> String {
         self.stage.sh(server, "ls kept 2>/dev/null || true")
     }
@@ -93,6 +109,7 @@ fn a_database_moves_into_the_cluster_without_a_lost_row_or_a_second_copy() {
     }
     sites.sql(FIRST, "INSERT INTO outside VALUES (2)");
     sites.await_rows(&ALL, "1 2");
+    sites.check_last_commit();
     let streams = "SELECT application_name || ' ' || slot_name FROM pg_stat_replication \
                    LEFT JOIN pg_replication_slots ON active_pid = pid";
     until("the leader alone", || sites.sql(FIRST, streams) == format!("{}@0 site", SERVERS[0]));
@@ -108,21 +125,21 @@ fn a_database_moves_into_the_cluster_without_a_lost_row_or_a_second_copy() {
     sites.stage.power_on(0);
     sites.leader(2);
 
-    // The outside primary restarts, and no longer lets the cluster log in.
-    sites.sh(&format!(
-        "cd {FIRST}; cp pg_hba.conf hba; sed -i /tasuki_replication/d pg_hba.conf; pg_ctl stop -D ."
-    ));
+    // The outside primary shuts down and starts again, but refuses the cluster's connections, as behind a firewall.
+    sites
+        .sh(&format!("echo \"listen_addresses = ''\" >{FIRST}/postgresql.auto.conf; pg_ctl stop -D {FIRST}"));
     sites.start(FIRST);
     sites.sql(FIRST, "INSERT INTO outside VALUES (4)");
     let stage = &sites.stage;
     stage.fails(PROMOTE, "may have started again");
-    sites.sh(&format!("cd {FIRST}; mv hba pg_hba.conf; pg_ctl reload -D ."));
+    sites.sh(&format!(": >{FIRST}/postgresql.auto.conf; pg_ctl stop -D {FIRST}"));
+    sites.start(FIRST);
     sites.await_rows(&ALL, "1 2 3 4");
 
     sites.sql(FIRST, "INSERT INTO outside VALUES (5)");
     sites.sh(&format!("pg_ctl stop -D {FIRST}"));
     until("a warning", || String::from_utf8_lossy(&stage.run("check").stdout).contains("receives no WAL"));
-    stage.tasuki(PROMOTE);
+    stage.tasuki(&format!("{PROMOTE} --upstream-stopped"));
     stage.check_rows();
     sites.await_rows(&ALL, "1 2 3 4 5");
     assert_eq!(ALL.map(|server| sites.kept(server)), ["", "", ""]);

@@ -303,6 +303,9 @@ pub struct Consent {
     pub loss: bool,
     /// The outside primary keeps accepting writes.
     pub second_primary: bool,
+    /// No primary runs on the outside servers that do not answer.
+    #[serde(default)]
+    pub upstream_stopped: bool,
 }
 
 /// Why a standby cluster is not promoted.
@@ -322,8 +325,8 @@ pub enum Objection {
     )]
     NoShutdown(Position),
     #[error(
-        "the outside primary has shut down, but may have started again, because {0} cannot be asked; \
-         make sure that it is stopped, and add --accept-loss"
+        "the outside primary has shut down, but may have started again, because {0} does not answer; \
+         make sure that it is stopped, and add --upstream-stopped"
     )]
     Unconfirmed(String),
 }
@@ -333,7 +336,8 @@ pub enum Objection {
 pub struct Evidence<'a> {
     /// The outside servers that answer, by name.
     pub outside: &'a [(&'a str, Source<'a>)],
-    /// An outside server that neither answers nor refuses connections, or the whole upstream if it has no hosts.
+    /// An outside server that does not answer, or the whole upstream if it has no hosts. A refused connection proves
+    /// nothing: a firewall refuses it too, and so does a primary that listens on other addresses.
     pub unknown: Option<&'a str>,
     /// The replica's last record is a shutdown checkpoint, which a primary writes after its last commit.
     pub ends_with_shutdown: bool,
@@ -370,6 +374,7 @@ pub fn is_ready_for_promotion(
         _ if consent.loss => Ok(true),
         Some((name, source)) => Err(Objection::Behind((*name).to_owned(), source.wal.history.end)),
         None if !ends_with_shutdown => Err(Objection::NoShutdown(own.end)),
+        None if consent.upstream_stopped => Ok(true),
         // A former primary takes a moment to come back as a standby.
         None if unknown.is_some() && replay.unchanged < PATIENCE => Ok(false),
         None => unknown.map_or(Ok(true), |name| Err(Objection::Unconfirmed(name.to_owned()))),

@@ -22,6 +22,9 @@ const NOT_PROMOTED: &str = "TSK-1989";
 pub(super) struct PromoteClusterArgs {
     /// The resource
     resource: String,
+    /// Confirm that no primary runs on the outside servers that do not answer
+    #[arg(long)]
+    upstream_stopped: bool,
     /// Confirm that the outside primary is stopped, and that the commits which have not arrived here are lost
     #[arg(long)]
     accept_loss: bool,
@@ -33,7 +36,7 @@ pub(super) struct PromoteClusterArgs {
 pub(super) async fn perform(
     context: &Context,
     client: &Client,
-    PromoteClusterArgs { resource, accept_loss, force }: PromoteClusterArgs,
+    PromoteClusterArgs { resource, upstream_stopped, accept_loss, force }: PromoteClusterArgs,
 ) -> Result<ExitCode, AppError> {
     let (steps, state) = (Steps::begin(context, client, &resource).await?, read_state(client).await?);
     let group = &steps.group;
@@ -48,7 +51,7 @@ pub(super) async fn perform(
     let Some(server) = cluster.best_server() else {
         return refuse("no server has a running copy of the upstream".to_owned(), status);
     };
-    let consent = Consent { loss: accept_loss, second_primary: force };
+    let consent = Consent { loss: accept_loss, second_primary: force, upstream_stopped };
     let hint = format!("run the command again, which continues or says what is left to do; {status}");
     let promote = async {
         steps.say(&format!("comparing {server} with the upstream"));

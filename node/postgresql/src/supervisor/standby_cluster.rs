@@ -354,7 +354,7 @@ pub(super) fn promote_cluster(
     let outside: Vec<_> = peers.iter().map(|peer| (peer.replica.server.as_str(), peer.as_source())).collect();
     let received = seen.replica.history.as_ref().map(|history| history.end);
     let has_shutdown = received.map_or(Ok(false), |end| instance.postgres.ends_with_shutdown(end))?;
-    let unknown = (!consent.loss).then(|| upstream::unknown_host(instance.parameters, &peers)).flatten();
+    let unknown = upstream::silent_host(instance.parameters, &peers);
     let evidence =
         Evidence { outside: &outside, unknown: unknown.as_deref(), ends_with_shutdown: has_shutdown };
     let is_ready = rules::is_ready_for_promotion(&seen.replica, replay_of(seen), evidence, consent);

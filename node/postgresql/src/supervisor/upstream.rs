@@ -1,10 +1,8 @@
 //! Asks the outside servers that a standby cluster follows.
 
 use std::{
-    io::ErrorKind,
-    net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _},
+    net::{IpAddr, SocketAddr, ToSocketAddrs as _},
     thread,
-    time::Duration,
 };
 
 use tasuki_core::{
@@ -17,8 +15,6 @@ use crate::{
     parameters::Parameters,
     peers::{self, FOR_REJOIN, Peer},
 };
-
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The answer of each host, which is named after the host.
 pub(super) fn ask_all(parameters: &Parameters) -> Vec<Result<Peer>> {
@@ -45,21 +41,16 @@ pub(super) fn best(parameters: &Parameters, replica: &Replica) -> Result<Peer> {
     })
 }
 
-/// A host that may run a primary although it is not among the `answers`: it does not refuse connections either.
-pub(super) fn unknown_host(parameters: &Parameters, answers: &[Peer]) -> Option<String> {
+/// The first host that is not among the `answers`, and so may run a primary.
+pub(super) fn silent_host(parameters: &Parameters, answers: &[Peer]) -> Option<String> {
     let hosts = match &parameters.upstream {
         Outside::Hosts(hosts) if !hosts.is_empty() => hosts,
         _ => return Some("the upstream".to_owned()),
     };
-    let is_closed = |address: &SocketAddr| {
-        TcpStream::connect_timeout(address, CONNECT_TIMEOUT)
-            .is_err_and(|why| why.kind() == ErrorKind::ConnectionRefused)
-    };
-    let is_known = |host: &&Host| {
-        answers.iter().any(|peer| peer.replica.server.as_str() == host.to_string())
-            || resolve(parameters, host).is_ok_and(|addresses| addresses.iter().all(is_closed))
-    };
-    hosts.iter().find(|host| !is_known(host)).map(Host::to_string)
+    hosts
+        .iter()
+        .map(Host::to_string)
+        .find(|host| answers.iter().all(|peer| peer.replica.server.as_str() != host))
 }
 
 fn resolve(parameters: &Parameters, host: &Host) -> Result<Vec<SocketAddr>> {

@@ -90,7 +90,7 @@ fn the_leader_prefers_its_own_database_then_the_newest_timeline_then_the_primary
 #[test]
 fn r54_the_cluster_is_promoted_without_consent_only_after_the_outside_primarys_shutdown() {
     let (replica, same, later) = (copy(history(1, 150)), wal(history(1, 150), 0), wal(history(1, 190), 0));
-    let (none, loss) = (Consent::default(), Consent { loss: true, second_primary: false });
+    let (none, loss) = (Consent::default(), Consent { loss: true, ..Consent::default() });
     let ready = |outside: Option<Source<'_>>, ends_with_shutdown, consent| {
         let outside = Vec::from_iter(outside.map(|source| ("db", source)));
         is_ready_for_promotion(
@@ -123,6 +123,21 @@ fn r54_the_cluster_is_promoted_without_consent_only_after_the_outside_primarys_s
     let silent = Evidence { outside: &[], unknown: Some("db"), ends_with_shutdown: true };
     let ready = |consent| is_ready_for_promotion(&replica, stuck(&replica), silent, consent);
     assert_eq!([ready(none), ready(loss)], [Err(Objection::Unconfirmed("db".into())), Ok(true)]);
+}
+
+#[test]
+fn r54_confirming_that_the_upstream_is_stopped_accepts_no_loss() {
+    let (replica, later) = (copy(history(1, 150)), wal(history(1, 190), 0));
+    let ready = |answer: Option<Source<'_>>, ends_with_shutdown| {
+        let outside = Vec::from_iter(answer.map(|source| ("db1", source)));
+        let evidence = Evidence { outside: &outside, unknown: Some("db2"), ends_with_shutdown };
+        let consent = Consent { upstream_stopped: true, ..Consent::default() };
+        is_ready_for_promotion(&replica, stuck(&replica), evidence, consent)
+    };
+    assert_eq!(ready(None, true), Ok(true));
+    assert!(matches!(ready(None, false), Err(Objection::NoShutdown(_))));
+    assert!(matches!(ready(Some(source(&later, false)), true), Err(Objection::Behind(..))));
+    assert!(matches!(ready(Some(source(&later, true)), true), Err(Objection::PrimaryRuns(_))));
 }
 
 #[test]
