@@ -1,3 +1,3 @@
 //! What the monitors' actors need to know about the service that a monitor checks.
 
-pub use crate::monitor::checked_service::{ServiceState, service_grace, service_state};
+pub use crate::monitor::checked_service::{ServiceState, service_grace, service_members, service_state};

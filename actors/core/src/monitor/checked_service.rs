@@ -10,6 +10,7 @@ use crate::{
     config::{GroupConfig, MonitorConfig, MonitorKind, MonitorTiming, RecoveryTarget, ResourceKind},
     group::order::GroupOrder,
     ids::{GroupName, ResourceName, ServerName},
+    internal::non_critical::is_non_critical,
     registry::{
         Item, State,
         state::{GroupEntry, GroupReport, GroupState},
@@ -52,6 +53,23 @@ pub fn service_grace(state: &State, monitor: &MonitorConfig, server: &ServerName
     let Some(config) = group.map(|config| &config.value) else { return Duration::ZERO };
     let order = GroupOrder::of(config);
     config.resources.keys().map(|resource| startup_grace(config, &order, resource)).max().unwrap_or_default()
+}
+
+/// The members on `server` whose start begins the service anew. A non-critical member counts only for its own monitors,
+/// because it may restart again and again while the service runs.
+#[must_use]
+pub fn service_members(
+    state: &State,
+    monitor: &MonitorConfig,
+    server: &ServerName,
+) -> Vec<(GroupName, ResourceName)> {
+    let Some((name, group)) = group_of(state, monitor, server) else { return Vec::new() };
+    let is_watched = |member: &ResourceName| Watched::by(monitor) == Some(Watched::Resource(member));
+    let members = group.config.iter().flat_map(|config| config.value.resources.keys());
+    members
+        .filter(|member| is_watched(member) || !is_non_critical(state, member))
+        .map(|member| (name.clone(), member.clone()))
+        .collect()
 }
 
 /// The owner's report, if the group is online.
@@ -142,6 +160,10 @@ impl Dependence {
     pub(super) fn set_service(&mut self, service: ServiceState) -> ServiceState {
         self.has_passed_without &= self.service != ServiceState::Online;
         std::mem::replace(&mut self.service, service)
+    }
+
+    pub(super) fn service(&self) -> ServiceState {
+        self.service
     }
 
     pub(super) fn on_pass(&mut self) {

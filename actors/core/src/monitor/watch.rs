@@ -144,6 +144,8 @@ pub struct Watch {
     startup: Startup,
     is_in_outage: bool,
     dependence: Dependence,
+    /// When this monitor last learnt of a change or a start of its service.
+    service_known_at: Timestamp,
     /// The running probe began before the service was online.
     probe_predates_service: bool,
     phase: Phase,
@@ -186,6 +188,7 @@ impl Watch {
             startup: Startup::new(config),
             is_in_outage: false,
             dependence: Dependence::new(config),
+            service_known_at: now,
             probe_predates_service: false,
             phase: Phase::Off,
             probing: false,
@@ -260,7 +263,11 @@ impl Watch {
         now: Timestamp,
         grace: impl FnOnce() -> Duration,
     ) -> bool {
-        let was_online = self.dependence.set_service(service) == ServiceState::Online;
+        let before = self.dependence.set_service(service);
+        if before != service {
+            self.service_known_at = now;
+        }
+        let was_online = before == ServiceState::Online;
         let is_online = service == ServiceState::Online;
         if was_online && !is_online {
             self.startup.on_stop(self.state == MonitorState::Error);
@@ -279,6 +286,25 @@ impl Watch {
             self.startup.on_start(now, grace());
         }
         true
+    }
+
+    /// For a monitor that always runs: a member of its service started on this server at `started`. The registry shows a
+    /// start only after a commit, and may never show a quick restart, so the grace period cannot wait for it.
+    #[doc(hidden)]
+    pub fn on_member_start(&mut self, started: Timestamp, grace: impl FnOnce() -> Duration) {
+        if started <= self.service_known_at {
+            return;
+        }
+        self.service_known_at = started;
+        match self.dependence.service() {
+            _ if !self.dependence.needs_service() || self.injected_failure.is_some() => {}
+            ServiceState::Online => {
+                self.startup.on_stop(self.state == MonitorState::Error);
+                self.startup.on_start(started, grace());
+            }
+            ServiceState::Failed => self.startup.on_start(started, grace()),
+            ServiceState::Changing | ServiceState::Stopped => {}
+        }
     }
 
     /// The target was frozen for this long, which counts for neither its start delay nor its grace period (R48).

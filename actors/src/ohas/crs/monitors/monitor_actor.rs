@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use tasuki_core::{
     config::MonitorConfig,
     ids::{GroupName, MonitorName, ResourceName, Revision, ServerName},
-    internal::monitoring::{service_grace, service_state},
+    internal::monitoring::{service_grace, service_members, service_state},
     monitor::{Action, CrossCheck, Event, Watch, asks, concerns, elsewhere, last_member_report, order},
     recovery::pace::{Attempts, Pace},
     registry::{
@@ -207,7 +207,9 @@ impl Actor for MonitorActor {
             WatchMsg::Answer(number, seen) if number == state.probe_number => {
                 state.is_probing = false;
                 // The message about the service's start may still be behind this one.
-                state.track_service(&state.context.state());
+                let registry = state.context.state();
+                state.track_service(&registry);
+                state.track_local_start(&registry);
                 state.on_event(match seen {
                     ProbeOutcome::Judged(answer) => Event::Answer(answer),
                     ProbeOutcome::Doubtful(detail) => Event::Doubtful(detail),
@@ -279,6 +281,15 @@ impl State {
         let (me, now) = (self.context.me(), self.context.ports.clock.now());
         let service = service_state(registry, &self.config, me);
         self.watch.set_service(service, now, || service_grace(registry, &self.config, me))
+    }
+
+    /// Tells the watch of the service's latest start on this server, which the registry may not show yet.
+    fn track_local_start(&mut self, registry: &Registry) {
+        let me = self.context.me();
+        let members = service_members(registry, &self.config, me);
+        if let Some((started, _)) = members.iter().filter_map(|member| self.groups.start_of(member)).max() {
+            self.watch.on_member_start(started, || service_grace(registry, &self.config, me));
+        }
     }
 
     /// Withdraws a reported failure from the current recovery targets.

@@ -115,6 +115,34 @@ fn a_failure_asks_for_no_recovery_until_the_start_of_the_service_is_recorded() {
 }
 
 #[test]
+fn a_local_start_that_the_registry_does_not_show_has_one_grace_period() {
+    let http = TypedConfig { name: "http".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+    for shown in [ServiceState::Online, ServiceState::Failed] {
+        let mut watch = probing_always(MonitorKind::Look(http.clone()));
+        set_service(&mut watch, shown, 30);
+        let mut recovers = |second| {
+            watch.on_member_start(at(31), || Duration::from_secs(20));
+            recovers_at(&mut watch, second)
+        };
+        assert_eq!([32, 50, 51].map(&mut recovers), [false, false, true], "{shown:?}");
+    }
+}
+
+#[test]
+fn a_local_start_excuses_neither_a_check_of_the_server_nor_a_failure_after_a_pass() {
+    let mut watch = probing_always(script());
+    watch.on_member_start(at(31), || Duration::from_secs(20));
+    assert!(recovers_at(&mut watch, 32));
+
+    let http = TypedConfig { name: "http".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+    let mut watch = probing_always(MonitorKind::Look(http));
+    watch.on_member_start(at(31), || Duration::from_secs(20));
+    run_scenario(&mut watch, &[(32, Event::Answer(Ok(())), "Normal, mended", Some(37))]);
+    watch.on_member_start(at(31), || Duration::from_secs(20));
+    assert!(recovers_at(&mut watch, 37));
+}
+
+#[test]
 fn a_failure_asks_for_recovery_while_another_member_of_the_group_has_failed() {
     let mut watch = probing_always(script());
     set_service(&mut watch, ServiceState::Changing, 30);
