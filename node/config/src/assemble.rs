@@ -6,7 +6,7 @@ use tasuki_core::{
     config::{
         ClusterConfig, ClusterSettings, FloatingIpConfig, GroupConfig, HeartbeatPath, MonitorConfig, Network,
         NetworkUse, RecoveryTarget, ResourceConfig, ResourceDefinition, ResourceKind, Role, ServerConfig,
-        StartDependency, StopDependency, TieBreak, Votes, mirror_monitors,
+        StartDependency, StopDependency, TieBreak, Votes,
     },
     ids::{FenceName, GroupName, NetworkName, ResourceName, ServerName},
     internal::added_keys::{AddedKeys as _, ClusterKeys},
@@ -30,7 +30,7 @@ use crate::{
 pub(crate) type ScriptSpans = BTreeMap<(Owner, &'static str), Span>;
 
 /// `None` if a value is missing, which the reader must already have reported.
-pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
+pub(crate) fn assemble(draft: Draft, stored: Option<&ClusterConfig>) -> Option<(ClusterConfig, ScriptSpans)> {
     let numbers = draft.server_numbers();
     let named = |level: Vec<&Name>| level.into_iter().map(|name| name.get_ref().as_str().into()).collect();
     let levels = draft.servers.iter().map(|server| draft.levels_of(server).into_iter().map(named).collect());
@@ -106,7 +106,7 @@ pub(crate) fn assemble(draft: Draft) -> Option<(ClusterConfig, ScriptSpans)> {
         );
         monitors.insert(name_of(&monitor)?, assemble_monitor(monitor, &groups)?);
     }
-    monitors.extend(mirror_monitors(&groups, &monitors));
+    crate::mirror_monitors::add(&mut monitors, &groups, stored);
     let pools = draft.pools.into_iter().map(entry).collect::<Option<_>>()?;
     Some((ClusterConfig { settings, servers, groups, types, pools, resources, monitors }, spans))
 }

@@ -31,6 +31,7 @@ pub mod form;
 mod handover;
 mod interpreter;
 mod layout;
+mod mirror_monitors;
 mod net;
 mod origin;
 mod problem;
@@ -178,7 +179,8 @@ pub fn parse(text: &str, file_name: &str) -> Result<Loaded, ConfigErrors> {
 }
 
 /// As [`parse`], for a text that replaces `stored`. An earlier version may have accepted a resource that this one
-/// refuses. Its fault is only a warning, unless the text changes that resource or spreads the fault.
+/// refuses. Its fault is only a warning, unless the text changes that resource or spreads the fault. The automatic
+/// monitors of mirrored disks keep the names that they have in `stored`.
 ///
 /// # Errors
 /// Everything else that is wrong with the text.
@@ -209,7 +211,7 @@ fn read(text: &str, source: Source, stored: Option<&ClusterConfig>) -> Result<Lo
         warnings = warn::warnings(&reading, draft);
     }
     let config_spans = draft.as_ref().map(check::assembled::ConfigSpans::of);
-    let assembled = draft.and_then(assemble::assemble);
+    let assembled = draft.and_then(|draft| assemble::assemble(draft, stored));
     if let (Some(config_spans), Some((config, _))) = (config_spans, &assembled) {
         warnings.extend(check::assembled::check(&reading, &config_spans, config, stored));
     }

@@ -364,3 +364,24 @@ fn a_mirrored_disk_is_deleted_with_its_automatic_monitors() {
     assert_eq!(with_disk.monitors.len(), config.monitors.len() + 2);
     assert_eq!(edit_delete(&with_disk, Kind::Resource, "spare").unwrap(), config);
 }
+
+#[test]
+fn a_new_disk_renumbers_no_automatic_monitor() {
+    let sample = include_str!("../../../deploy/samples/postgres-mirror.toml");
+    let before = parse(sample, "sample").unwrap().config;
+    // Its group comes first by name.
+    let archive = "[[group]]\nname = \"archive\"\nservers = [\"kiki\", \"lala\"]\n\
+                   [[group.resource]]\nname = \"archive-disk\"\ntype = \"mirror_disk\"\n\
+                   data = \"/dev/sdx2\"\nmetadata = \"/dev/sdx1\"\n";
+    let reparse = |text: &str, stored| tasuki_config::parse_change(text, "", Some(stored)).unwrap().config;
+    let after = reparse(&format!("{sample}\n{archive}"), &before);
+    for (old, new) in [("mdw1", "mdw2"), ("mdnw1", "mdnw2")] {
+        assert_eq!(after.monitors[&old.into()], before.monitors[&old.into()]);
+        assert_eq!(after.monitors[&new.into()].target, Some("archive-disk".into()));
+    }
+
+    let written = tasuki_config::to_toml(&after);
+    assert!(!written.contains("mdw"), "{written}");
+    assert_eq!(reparse(&written, &after), after);
+    assert_eq!(reparse(sample, &after), before);
+}

@@ -16,7 +16,7 @@ use tasuki_app::{
     plan::PlanScenario,
     secrets,
 };
-use tasuki_config::{Code, Loaded, Origin, to_toml};
+use tasuki_config::{Code, Loaded, Origin, parse_change, to_toml};
 use tasuki_core::{
     config::{ClusterConfig, ServerConfig},
     group::changes::ResourceChange,
@@ -206,6 +206,8 @@ async fn show_dry_run(
 ) -> Result<(), AppError> {
     let client = context.connect().await?;
     let (old, _) = current(&client).await?;
+    // Like the node, this keeps the names of the automatic monitors.
+    let new = parse_change(&to_toml(&new), "", Some(&old)).map_or(new, |loaded| loaded.config);
     let new = new.at_level(client.cluster_status().await?.level);
     let differences = differences::between(&old, &new);
     let mut value = with_changed(push, context.changed());

@@ -65,7 +65,7 @@ pub(crate) static KEYS: LazyLock<Vec<Row>> = LazyLock::new(|| vec![
         .default("the server's name").front().with_writer(|fence| pairs(&fence.ports)),
     key!(FenceConfig.timeout, POSITIVE_TIME, "The timeout of one attempt.").front(),
     key!(FenceConfig.retries, number::<0, MAX_RETRIES>(), "The number of attempts after the first.").front(),
-    key!(FenceConfig.delay, TIME, "With two servers, the fencing delay for the one that runs fewer resources.").front(),
+    key!(FenceConfig.delay, TIME, "With two servers, the fencing delay for the one that runs fewer groups.").front(),
 ]);
 
 const ACTIONS: [(&str, PowerAction); 2] = [("off", PowerAction::Off), ("reboot", PowerAction::Reboot)];

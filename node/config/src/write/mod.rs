@@ -10,10 +10,9 @@ use tasuki_core::{
     config::{
         ClusterConfig, StartDependency, StopDependency,
         dependency_syntax::{start_line, stop_line},
-        mirror_monitors,
         type_tree::TypeTree,
     },
-    ids::{MonitorName, ResourceName},
+    ids::ResourceName,
     internal::added_keys::{AddedKeys as _, GroupKeys, user_types},
 };
 
@@ -25,7 +24,8 @@ use crate::section::{
     traces,
 };
 
-/// The configuration as a file.
+/// The configuration as a file. It omits the automatic monitors of mirrored disks, whose numbers only
+/// [`parse_change`](crate::parse_change) restores.
 #[must_use]
 pub fn to_toml(config: &ClusterConfig) -> String {
     render(&to_sections(config))
@@ -81,19 +81,10 @@ pub(crate) fn to_sections(config: &ClusterConfig) -> Vec<TomlSection> {
     let alone = config.resources.iter();
     sections
         .extend(alone.map(|(name, resource)| resource::standalone(name, resource, config, &type_defaults)));
-    let automatic = automatic_monitors(config);
+    let automatic = crate::mirror_monitors::automatic(config);
     let monitors = config.monitors.iter().filter(|(name, _)| !automatic.contains(name));
     sections.extend(monitors.map(|(name, monitor)| monitor::write(name, monitor)));
     sections
-}
-
-/// The monitors of mirrored disks that equal the automatically added ones.
-fn automatic_monitors(config: &ClusterConfig) -> Vec<&MonitorName> {
-    let others = config.monitors.iter().filter(|(_, monitor)| !monitor.kind.is_of_mirror());
-    let others = others.map(|(name, monitor)| (name.clone(), monitor.clone())).collect();
-    let usual = mirror_monitors(&config.groups, &others);
-    let same = config.monitors.iter().filter(|(name, monitor)| usual.get(*name) == Some(*monitor));
-    same.map(|(name, _)| name).collect()
 }
 
 /// A named section with the keys of its table.

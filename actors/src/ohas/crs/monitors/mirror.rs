@@ -58,9 +58,18 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     let outcome = check_replica(facts, view(mirrors, &name).as_ref(), context.me(), automatic);
     let report = mirrors.report(&name).unwrap_or_default();
     if let Some(why) = report.refusal() {
-        return unhealthy(why);
+        return about(&name, unhealthy(why));
     }
-    report.warning().filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful)
+    about(&name, report.warning().filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful))
+}
+
+/// Names the disk in a finding, because an alert otherwise has only a monitor's name, such as `mdw1`.
+fn about(disk: &VolumeName, outcome: ProbeOutcome) -> ProbeOutcome {
+    match outcome {
+        ProbeOutcome::Judged(Err(why)) => unhealthy(format!("mirrored disk {disk}: {why}")),
+        ProbeOutcome::Doubtful(why) => ProbeOutcome::Doubtful(format!("mirrored disk {disk}: {why}")),
+        other => other,
+    }
 }
 
 fn resyncs_automatically(registry: &State, config: &MonitorConfig) -> bool {
@@ -75,7 +84,7 @@ pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
     let owner = facts.filter(|facts| registry.is_open(facts)).and_then(|facts| facts.owner.as_ref());
-    check_link(owner, view(mirrors, &name).as_ref(), context.me())
+    about(&name, check_link(owner, view(mirrors, &name).as_ref(), context.me()))
 }
 
 fn view(mirrors: &MirrorsHandle, name: &VolumeName) -> Option<VolumeView> {
