@@ -374,6 +374,16 @@ pub trait ResourceCheck: Send + Sync + 'static {
 pub trait Machine: Send + Sync + 'static {
     /// System logs from `since` on, and diagnostic reports, file by file.
     fn logs(&self, since: WallTime) -> BoxStream<'static, FileChunk>;
+    /// The last lines of a systemd unit's journal, oldest first: at most `most`, none before `since`.
+    #[doc(hidden)]
+    fn journal<'a>(
+        &'a self,
+        _unit: &'a str,
+        _most: usize,
+        _since: WallTime,
+    ) -> futures::future::BoxFuture<'a, Result<Vec<(WallTime, String)>, String>> {
+        Box::pin(async { Err("it has no journal".to_owned()) })
+    }
     /// The time service, if there is one.
     fn clock_keeper(&self) -> Option<String>;
 }

@@ -2,6 +2,7 @@
 //! bundle.
 
 mod custom;
+mod journal;
 mod named_secrets;
 
 use std::{
@@ -11,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{StreamExt as _, stream::BoxStream};
+use futures::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use nix::{
     sys::signal::{Signal, killpg},
     unistd::Pid,
@@ -74,6 +75,15 @@ impl Machine for SystemLogs {
             }
         });
         ReceiverStream::new(found).boxed()
+    }
+
+    fn journal<'a>(
+        &'a self,
+        unit: &'a str,
+        most: usize,
+        since: WallTime,
+    ) -> BoxFuture<'a, Result<Vec<(WallTime, String)>, String>> {
+        Box::pin(journal::last_lines(unit, most, since))
     }
 
     fn clock_keeper(&self) -> Option<String> {

@@ -1,8 +1,16 @@
-//! Collects a resource's output from the servers that ran it.
+//! Collects a resource's output from the servers that ran it. The output of a systemd unit is its journal.
+
+use std::time::Duration;
 
 use futures::future::join_all;
-use tasuki_core::{ids::ServerName, registry::State, types::SYSTEMD};
+use tasuki_core::{
+    ids::{GroupName, ResourceName, ServerName},
+    registry::State,
+    time::WallTime,
+    types::SYSTEMD,
+};
 use tasuki_system::exec::Launcher;
+use tokio::time::timeout;
 
 use super::{no_such_resource, view};
 pub use crate::ports::logs::{OutputLine, OutputRequest, ResourceOutput};
@@ -17,6 +25,8 @@ use crate::{
 pub const LINES_SHOWN: usize = 100;
 /// Keeps a reply within the gRPC message size limit.
 const MAX_REPLY_BYTES: usize = 2 << 20;
+/// Shorter than the timeout of a call between servers, so that the caller learns the reason.
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl App {
     /// The last lines of a resource's output, from every server that may have run it.
@@ -29,9 +39,9 @@ impl App {
         if asked.here {
             return self.local_output(by, &state, &asked).await;
         }
-        let Some(view) = view::one(&state, &asked.name, wall_now()) else {
+        if view::one(&state, &asked.name, wall_now()).is_none() {
             return Err(no_such_resource(&state, &asked.name).into());
-        };
+        }
         if let Some(server) = &asked.server {
             if !state.servers.contains_key(server) {
                 return Err(AppError::NotFound { kind: Kind::Server, name: server.to_string() });
@@ -56,9 +66,6 @@ impl App {
         }
         let missing = down.iter().map(|(server, _)| format!("any output on {server} is missing: it is down"));
         all.notes.extend(missing);
-        if all.lines.is_empty() && view.type_name == SYSTEMD {
-            all.notes.push("a systemd service logs to its server's journal: `journalctl -u UNIT`".to_owned());
-        }
         // The stable sort keeps each server's lines in order.
         all.lines.sort_by_key(|line| line.at);
         Ok(all.truncated(asked.line_limit()))
@@ -86,13 +93,30 @@ impl App {
         asked: &OutputRequest,
     ) -> Result<ResourceOutput, AppError> {
         let Some(resources) = &self.resources else { return Ok(ResourceOutput::default()) };
-        let units = view::one(state, &asked.name, wall_now()).map_or_else(Vec::new, |view| view.instances);
+        let mut instances =
+            view::one(state, &asked.name, wall_now()).map_or_else(Vec::new, |view| view.instances);
         let (server, secrets) = (self.node.status().server, Secrets::of(state));
         let mut all = ResourceOutput::default();
-        for unit in units.into_iter().map(|instance| instance.unit) {
-            let printed = resources
-                .printed(state.original_name(&unit), &asked.name, asked.line_limit(), asked.since)
-                .await;
+        let service = instances.first().and_then(|it| systemd_unit(state, &it.unit, &asked.name, &server));
+        if service.is_some() {
+            // A journal may have secrets that the configuration does not know. A support bundle needs the same role.
+            if by.role < Role::Operator {
+                all.notes.push(format!("only operators and administrators see the journal on {server}"));
+                return Ok(all);
+            }
+            // All instances on one server would share the journal.
+            instances.sort_by_key(|instance| instance.server.as_ref() != Some(&server));
+            instances.truncate(1);
+        }
+        for unit in instances.into_iter().map(|instance| instance.unit) {
+            let printed = match &service {
+                Some(service) => self.journal_of(service, asked).await,
+                None => {
+                    resources
+                        .printed(state.original_name(&unit), &asked.name, asked.line_limit(), asked.since)
+                        .await
+                }
+            };
             let printed = printed.map_err(|why| {
                 AppError::File(format!("{server} cannot read the output of {}: {why}", asked.name))
             })?;
@@ -119,6 +143,29 @@ impl App {
         all.lines.sort_by_key(|line| line.at);
         Ok(all.truncated(asked.line_limit()))
     }
+
+    async fn journal_of(
+        &self,
+        service: &str,
+        asked: &OutputRequest,
+    ) -> Result<Vec<(WallTime, String)>, String> {
+        let Some(machine) = &self.machine else { return Ok(Vec::new()) };
+        let read = timeout(JOURNAL_TIMEOUT, machine.journal(service, asked.line_limit(), asked.since)).await;
+        read.unwrap_or_else(|_| {
+            Err(format!("the journal is slow to read; run `journalctl -u {service}` there"))
+        })
+    }
+}
+
+/// The systemd unit that a resource of `group` runs on `server`; `None` for another type.
+fn systemd_unit(
+    state: &State,
+    group: &GroupName,
+    resource: &ResourceName,
+    server: &ServerName,
+) -> Option<String> {
+    let kind = &state.groups.get(group)?.config.as_ref()?.value.resources.get(resource)?.kind;
+    Some(kind.typed(SYSTEMD)?.on(server).text("unit").to_owned())
 }
 
 impl OutputRequest {
@@ -151,8 +198,6 @@ pub use self::{OutputLine as PrintedLine, OutputRequest as Asked, ResourceOutput
 
 #[cfg(test)]
 mod tests {
-    use tasuki_core::time::WallTime;
-
     use super::*;
 
     fn line(at: u64, text: &str) -> OutputLine {
