@@ -347,7 +347,7 @@ impl Web {
                 ["plan"] => actions::plan(&seen, &fields).await?,
                 ["config"] => config::page(&seen).await?,
                 ["history"] => history::page(&seen, &fields).await?,
-                ["config", "build"] => builder::push::begin(&seen).await?,
+                ["config", "build"] => builder::push::begin(&seen, &fields).await?,
                 ["whatif"] => whatif::page(&seen, &fields).await?,
                 _ => {
                     return Err(AppError::Coded {

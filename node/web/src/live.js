@@ -74,7 +74,10 @@ function update(element, markup) {
 // The builder's draft (build.js) arrives with a session from another server, and ends with the log-out.
 (() => {
   const { user, draft } = document.querySelector("[data-draft]")?.dataset ?? {};
-  if (draft) sessionStorage.setItem("draft " + user, draft);
+  if (draft) {
+    const resource = new URL(document.querySelector("[data-draft] a").href).searchParams.get("resource");
+    sessionStorage.setItem(["draft", user, resource].filter(Boolean).join(" "), draft);
+  }
   document.querySelector("form[action='/logout']")?.addEventListener("submit", () => {
     if (document.getElementById("lost").hidden) sessionStorage.clear();
   });

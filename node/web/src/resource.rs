@@ -3,7 +3,7 @@
 
 use maud::{Markup, html};
 use tasuki_app::{
-    AppError,
+    AppError, Role,
     resources::{
         log::{OutputRequest, ResourceOutput},
         view::{InstanceState, InstanceView, ResourceView},
@@ -218,21 +218,21 @@ fn configured_keys(seen: &PageContext<'_>, name: &ResourceName) -> Markup {
             h2 { (t!("As configured")) }
             dl.keys { @for (key, value) in &keys { dt { (key) } dd { code { (value) } } } }
         }
+        @if seen.by.role >= Role::Admin {
+            p { a.act href={ "/config/build?resource=" (quoted(name.as_str())) } { (t!("Edit {name}", name)) } }
+        }
     }
 }
 
 fn output(name: &ResourceName, printed: &ResourceOutput) -> Markup {
-    let lines = printed.lines.iter();
-    let lines: Vec<String> = lines
-        .map(|line| {
-            let text = harmless(line.text.trim_end_matches('\r'), false);
-            format!("{}  {}  {text}\n", line.at, line.server)
-        })
-        .collect();
     html! {
         h2 { (t!("Recent output")) }
-        @if lines.is_empty() { p { (t!("No output is stored.")) } }
-        @else { pre tabindex="0" { (lines.concat()) } }
+        @if printed.lines.is_empty() { p { (t!("No output is stored.")) } }
+        @else {
+            pre tabindex="0" { @for line in &printed.lines {
+                (at(line.at)) "  " (line.server) "  " (harmless(line.text.trim_end_matches('\r'), false)) "\n"
+            } }
+        }
         @for note in &printed.notes { p { small { (note) } } }
         p {
             a href={ "/resource/" (quoted(name.as_str())) } { (t!("Reload")) }

@@ -39,6 +39,9 @@ pub struct Draft {
     pub is_saved: bool,
     /// The expanded section, in a long list.
     pub open: Option<SectionRef>,
+    /// The resource that the page edits alone, without the steps and the file, by its name when the edit began. Its
+    /// section stays open.
+    pub only: Option<String>,
     /// The open section has just been added.
     pub is_new: bool,
     /// Field edits that are pending because the text is not valid TOML.
@@ -67,6 +70,20 @@ impl Draft {
         Self { text, seen, ..Self::default() }
     }
 
+    /// Opens one resource alone, if the text has a section for it.
+    pub fn edit_only(&mut self, resource: &str) {
+        let Some(written) = FormDocument::read(&self.text) else { return };
+        let mut sections = Step::Resources.parts().iter().flat_map(|kind| written.places(*kind));
+        self.open = sections.find(|section| written.name(*section) == resource);
+        self.only = self.open.map(|_| resource.to_owned());
+        self.step = Step::Resources;
+    }
+
+    /// The section of the resource that the page edits alone.
+    pub fn only_section(&self) -> Option<SectionRef> {
+        self.open.filter(|_| self.only.is_some())
+    }
+
     /// Builds the draft from a submitted form. `has_script_dir`: there is a directory for scripts.
     pub fn read(typed: FormPairs, has_script_dir: bool) -> Self {
         let typed: FormPairs =
@@ -77,6 +94,7 @@ impl Draft {
             text: one("file").unwrap_or_default(),
             step: one("step").and_then(|text| Step::of(&text)).unwrap_or_default(),
             open: one("open").and_then(|section| section.parse().ok()),
+            only: one("only"),
             seen: one("seen").unwrap_or_default(),
             service: one("service").and_then(|word| Service::of(&word)),
             answers: typed.iter().filter(|(name, _)| name.starts_with(ANSWER)).cloned().collect(),
@@ -269,6 +287,7 @@ impl Draft {
             ("take", _) => self.wish = ButtonAction::Take,
             ("finish", _) => self.wish = ButtonAction::Finish,
             ("open", Ok(section)) => {
+                self.only.take_if(|_| self.open != Some(section));
                 self.go_to_step(Step::with(section.part));
                 self.open = Some(section);
             }
@@ -310,7 +329,7 @@ impl Draft {
     fn go_to_step(&mut self, step: Step) {
         self.service = None;
         if step != self.step {
-            (self.step, self.open) = (step, None);
+            (self.step, self.open) = (step, self.only_section());
         }
     }
 

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     language::{t, t_html},
     page::Badge,
+    requests::quoted,
 };
 
 pub struct View<'a> {
@@ -43,6 +44,7 @@ impl View<'_> {
     pub fn markup(&self) -> Markup {
         let draft = self.draft;
         let written = FormDocument::read(&draft.text);
+        let only = draft.only_section().zip(written.as_ref());
         html! {
             link rel="stylesheet" href="/build.css";
             script src="/build.js" defer {}
@@ -54,27 +56,30 @@ impl View<'_> {
                 input type="hidden" name="step" value=(draft.step.word());
                 input type="hidden" name="seen" value=(draft.seen);
                 @if let Some(open) = draft.open { input type="hidden" name="open" value=(open); }
+                @if let Some(name) = &draft.only { input type="hidden" name="only" value=(name); }
                 @for (name, value) in &draft.waiting { input type="hidden" name=(name) value=(value); }
                 @if let Some(service) = draft.service { input type="hidden" name="service" value=(service.word()); }
                 @let is_shown = |name: &str| written.is_some() && draft.service.is_some_and(|service| service.asks(name));
-                (self.step_nav())
+                @if only.is_none() { (self.step_nav()) }
                 p #unchecked .changed role="alert" hidden {}
                 p #restored .changed role="status" hidden {
                     (t!("This is your unsaved draft.")) " " button #discard type="button" { (t!("Discard the draft")) }
                 }
                 #here tabindex="-1" { (self.said) }
-                div.both {
+                div.both[only.is_none()] {
                     div.forms {
                         @for (name, value) in &draft.answers { @if !is_shown(name) { input type="hidden" name=(name) value=(value); } }
                         @if let (Some(service), Some(written)) = (draft.service, &written) {
                             h2 { (service.title()) }
                             (service.form(written, &draft.answers, draft.lacks_answers))
                             (self.hidden_script_fields(None))
+                        } @else if let Some((section, written)) = only {
+                            (self.resource_form(written, section))
                         } @else {
                             (self.step_form(written.as_ref()))
                         }
                     }
-                    (self.file_editor(written.as_ref()))
+                    (self.file_editor(written.as_ref(), only.is_some()))
                 }
             }
         }
@@ -102,6 +107,22 @@ impl View<'_> {
                 @if step != Step::Cluster { button name="go" value="back" { (t!("Back")) } " " }
                 @if step != Step::Finish { button.go name="go" value="next" { (t!("Next")) } " " }
                 button name="go" value="stay" { (t!("Update the text")) }
+            }
+        }
+    }
+
+    /// The form of one resource, and then the review of its change.
+    fn resource_form(&self, written: &FormDocument<'_>, section: SectionRef) -> Markup {
+        let draft = self.draft;
+        let is_review = draft.step == Step::Finish;
+        let name =
+            if draft.is_saved { written.name(section) } else { draft.only.clone().unwrap_or_default() };
+        html! {
+            @if is_review { (self.finish) } @else { (self.render_section(written, section, 1)) }
+            p.bar {
+                @if is_review { button name="go" value="to resources" { (t!("Back")) } }
+                @else { button.go name="go" value="to finish" { (t!("Review the change")) } }
+                a.act href={ "/resource/" (quoted(&name)) } { (t!("Resource {name}", name)) }
             }
         }
     }
@@ -227,7 +248,7 @@ impl View<'_> {
                         }
                     }
                 }
-                @if !section.part.is_single() {
+                @if !section.part.is_single() && self.draft.only.is_none() {
                     p.acts {
                         @if section.number > 0 {
                             button name="go" value={ "earlier " (section) } { (t!("Move up")) } " "
@@ -327,8 +348,8 @@ impl View<'_> {
         }
     }
 
-    /// The file's editor, with marks on the lines that have errors or warnings.
-    fn file_editor(&self, written: Option<&FormDocument<'_>>) -> Markup {
+    /// The file's editor, with marks on the lines that have errors or warnings. These are listed even if it is hidden.
+    fn file_editor(&self, written: Option<&FormDocument<'_>>, is_hidden: bool) -> Markup {
         let text = &self.draft.text;
         let count = text.split('\n').count();
         let marked = |line: usize| {
@@ -339,8 +360,8 @@ impl View<'_> {
                 #preview { @if let Some((service, written)) = self.draft.service.zip(written) {
                     (service.preview(text, written, &self.draft.answers))
                 } }
-                h2 #text { (t!("The file")) }
-                div.paper {
+                h2 #text hidden[is_hidden] { (t!("The file")) }
+                div.paper hidden[is_hidden] {
                     pre #lines aria-hidden="true" {
                         @for line in 1..=count {
                             @match marked(line) {
@@ -366,7 +387,7 @@ impl View<'_> {
                     }
                     @if self.notes.is_empty() { li { (Badge::Good.says(t!("No errors."))) } }
                 }
-                p { button name="go" value="take" { (t!("Download the file")) } }
+                p hidden[is_hidden] { button name="go" value="take" { (t!("Download the file")) } }
             }
         }
     }

@@ -25,14 +25,18 @@ use crate::{
     Web, forecast,
     language::{self, t},
     page::{Badge, Page, PageContext, Part, document, failure},
+    requests::Fields,
 };
 
 const PAGE_PATH: &str = "/config/build";
 
-/// Starts from the active configuration.
-pub async fn begin(seen: &PageContext<'_>) -> Result<Page, AppError> {
-    let shown = seen.app.config_show(seen.by).await?;
-    Ok(page(seen, Draft::new(shown.text, String::new()), html! {}).await)
+/// Starts from the active configuration. With `?resource=NAME`, it edits only that resource.
+pub async fn begin(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
+    let mut draft = Draft::new(seen.app.config_show(seen.by).await?.text, String::new());
+    if let Some(name) = fields.get("resource") {
+        draft.edit_only(name);
+    }
+    Ok(page(seen, draft, html! {}).await)
 }
 
 impl Web {
@@ -86,12 +90,14 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
         }
         _ => html! {},
     };
+    // The browser keeps this draft apart from that of the whole configuration.
+    let user = draft.only.as_ref().map_or_else(|| by.name.clone(), |name| format!("{} {name}", by.name));
     let view = View {
         draft: &draft,
         notes,
         loaded: loaded.as_ref(),
         to: PAGE_PATH,
-        user: &by.name,
+        user: &user,
         folder: None,
         agents: &agents,
         said: notice,
@@ -99,7 +105,10 @@ async fn page(seen: &PageContext<'_>, mut draft: Draft, notice: Markup) -> Page 
     };
     let part = Part { id: "builder", content: view.markup() };
     // Live for its banner, and so that it follows to another server; the form itself is not updated.
-    Page::new(t!("Build the configuration"), vec![part])
+    match &draft.only {
+        Some(name) => Page::new(t!("Edit {name}", name), vec![part]),
+        None => Page::new(t!("Build the configuration"), vec![part]),
+    }
 }
 
 /// The dry run of a push.
