@@ -373,10 +373,11 @@ fn to_server_push(
             (PushResult::Refused, summarise_problems(&check.problems))
         }
         Some(Ok(_)) if wait_for == Revision(0) => (PushResult::Checked, "validation passed".to_owned()),
+        // The server's own revision also counts all later changes of the cluster's state.
         Some(Ok(check)) if check.revision >= wait_for => {
-            (PushResult::Applied, format!("applied, revision {}", check.revision))
+            (PushResult::Applied, format!("applied, revision {wait_for}"))
         }
-        Some(Ok(check)) => (PushResult::Behind, format!("is still at revision {}", check.revision)),
+        Some(Ok(_)) => (PushResult::Behind, "has not applied it yet, and will as it catches up".to_owned()),
     };
     ServerPush { server: server.clone(), result, detail }
 }

@@ -96,7 +96,7 @@ fn config_at(state: &State, revision: Revision) -> Result<ClusterConfig, AppErro
                 "the configuration of revision {revision} is not kept; available revisions: {}",
                 kept.join(", ")
             ),
-            remedy: "name one of these; `tasuki history` shows who pushed what".to_owned(),
+            remedy: "name one of these; `tasuki config history` shows who changed what".to_owned(),
             exit: Exit::NotFound,
         }
     })

@@ -19,6 +19,7 @@ pub mod caller;
 mod clock;
 mod cluster;
 mod config;
+mod config_history;
 pub mod convert_tie_break;
 mod crew;
 mod decision;
@@ -73,6 +74,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     clock::serve,
     cluster::serve,
     config::serve,
+    config_history::serve,
     crew::serve,
     crew::serve_members,
     decision::serve,
