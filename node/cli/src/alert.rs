@@ -13,6 +13,7 @@ use tasuki_core::{
     events::EventLog,
     registry::alerts::{ALERTS_LIMIT, Alert, Severity},
 };
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::{spans::since, stored_text};
 use tasuki_rpc::client::Client;
 
@@ -142,7 +143,7 @@ pub fn render(alerts: &[Alert], events: &EventLog, color: bool) -> String {
         let seen = alert.seen.as_ref().map_or_else(String::new, |seen| seen.by.clone());
         vec![
             id.into(),
-            alert.at.to_string().into(),
+            time_text(alert.at).into(),
             Cell::new(level, style),
             alert.server.to_string().into(),
             events.of_alert(alert).english().into(),

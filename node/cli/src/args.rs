@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Arg, ArgAction, Args, Parser, Subcommand, ValueEnum, builder::FalseyValueParser};
 use tasuki_render::spans::span;
 
 mod overview;
@@ -44,7 +44,7 @@ Errors have stable codes (TSK-nnnn); docs/errors has a page for each.";
 /// High-availability cluster manager for Linux
 #[derive(Debug, Parser)]
 #[command(name = "tasuki", version, after_help = AFTER_HELP, max_term_width = 100, disable_help_subcommand = true)]
-#[command(subcommands = [crate::postgresql::command()], group_commands = overview::TASKS)]
+#[command(subcommands = [crate::postgresql::command()], group_commands = overview::TASKS, arg = local_time_flag())]
 pub struct CommandLine {
     /// Global options.
     #[command(flatten)]
@@ -56,7 +56,7 @@ pub struct CommandLine {
 
 /// Options that every command accepts.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Options of every command")]
+#[command(next_help_heading = OPTIONS_HEADING)]
 pub struct Options {
     /// This server's data directory, which holds the node's local socket
     #[arg(
@@ -83,6 +83,23 @@ pub struct Options {
     /// When to use colours
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
     pub color: Color,
+}
+
+/// The heading of [`Options`] in the help.
+const OPTIONS_HEADING: &str = "Options of every command";
+pub(crate) const LOCAL_TIME: &str = "local-time";
+
+/// An option of every command, for which [`Options`] has no field.
+fn local_time_flag() -> Arg {
+    Arg::new(LOCAL_TIME)
+        .long(LOCAL_TIME)
+        .global(true)
+        .env("TASUKI_LOCAL_TIME")
+        .hide_env_values(true)
+        .action(ArgAction::SetTrue)
+        .value_parser(FalseyValueParser::new())
+        .help_heading(OPTIONS_HEADING)
+        .help("Show the times in tables and logs in this machine's time zone, instead of UTC")
 }
 
 /// When to use colours.
@@ -127,7 +144,7 @@ pub enum AdminCommand {
     /// Start, stop and move failover groups
     #[command(subcommand)]
     Group(GroupVerb),
-    /// Manage standalone resources (outside groups)
+    /// Show, restart and change resources, in groups or standalone, and read their logs
     #[command(subcommand)]
     Resource(ResourceVerb),
     /// Manage resource types

@@ -15,6 +15,7 @@ use tasuki_core::{
     registry::forced_recovery::floor,
 };
 use tasuki_identity::Identity;
+use tasuki_render::internal::time_zone::time_text;
 
 use super::{
     Context,
@@ -77,7 +78,7 @@ pub(super) fn list(context: &Context) -> Result<(), AppError> {
             let size = format!("{} KiB", one.size.div_ceil(1024));
             let path = one.path.display().to_string();
             vec![
-                at.to_string().into(),
+                time_text(*at).into(),
                 revision.to_string().into(),
                 one.kind.word().into(),
                 size.into(),

@@ -15,6 +15,7 @@ use tasuki_app::{
 };
 use tasuki_core::{ids::Fingerprint, time::WallTime};
 use tasuki_identity::{Identity, Role};
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::spans::span;
 use tasuki_rpc::client::{Client, NodeEndpoint, certificate_in, credentials};
 
@@ -205,7 +206,7 @@ async fn list(context: &Context) -> Result<(), AppError> {
 const FINGERPRINT_DIGITS: usize = 16;
 
 fn row(one: &Certificate) -> Vec<Cell> {
-    let time = |time: Option<WallTime>| time.map(|time| time.to_string()).unwrap_or_default();
+    let time = |time: Option<WallTime>| time.map(time_text).unwrap_or_default();
     let status = match one.standing {
         CertificateStatus::Good => "valid".to_owned(),
         CertificateStatus::Unlisted => "valid, not listed".to_owned(),

@@ -1,4 +1,4 @@
-//! `tasuki config check | build | show`, and the results of pushes; `diff` and `rollback` are in `versions.rs`.
+//! `tasuki config check | build | show`, and the results of pushes; `history`, `diff` and `rollback` are in `versions.rs`.
 
 mod push;
 
@@ -32,6 +32,7 @@ use super::{
 
 /// `tasuki config …`
 #[derive(Debug, Subcommand)]
+#[command(subcommands = [versions::history_command()])]
 pub enum ConfigVerb {
     /// Validate a configuration file (offline)
     Check {
@@ -68,14 +69,14 @@ pub enum ConfigVerb {
     Show,
     /// Show the differences between two configuration revisions
     Diff {
-        /// Any revision at which the first configuration was current
+        /// The revision of the first configuration, from `tasuki config history`
         from: u64,
-        /// The same for the second (default: the current configuration)
+        /// The revision of the second (default: the current configuration)
         to: Option<u64>,
     },
     /// Restore an earlier configuration as a new revision
     Rollback {
-        /// Any revision at which that configuration was current
+        /// The revision of that configuration, from `tasuki config history`
         revision: u64,
         /// Apply the rollback; without this flag, only show its effects
         #[arg(long)]

@@ -7,6 +7,7 @@ use tasuki_app::{
     AppError,
     claims::{Claimant, LockOrCrew},
 };
+use tasuki_render::internal::time_zone::time_text;
 use tokio::time::timeout;
 
 use super::{
@@ -79,7 +80,7 @@ fn render_list(crews: &[LockOrCrew], color: bool) -> String {
             name.into(),
             program.server.as_str().into(),
             program.by.to_string().into(),
-            program.since.to_string().into(),
+            time_text(program.since).into(),
             program.says.as_str().into(),
         ]
     };

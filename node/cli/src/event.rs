@@ -8,6 +8,7 @@ use tasuki_core::{
     events::{ChangeEvent, EventLog},
     ids::Revision,
 };
+use tasuki_render::internal::time_zone::time_text;
 
 use super::{Context, output::Style};
 
@@ -42,7 +43,7 @@ pub(super) async fn perform(context: &Context, verb: EventVerb) -> Result<(), Ap
             let color = context.out.color;
             format!(
                 "{}  {}  {}  {}  {}",
-                event.at,
+                time_text(event.at),
                 event.server,
                 Style::Bold.paint(&event.kind, color),
                 event.object,

@@ -5,6 +5,7 @@ use std::{process::ExitCode, time::Duration};
 use clap::Subcommand;
 use tasuki_app::{AppError, wall_now};
 use tasuki_core::ids::{GroupName, ServerName};
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::spans::span;
 use tasuki_rpc::client::{Client, Goal};
 
@@ -142,7 +143,7 @@ pub(super) async fn perform(context: &Context, verb: GroupVerb) -> Result<ExitCo
                 client.group_maintenance(group.clone(), lasts, end, because.unwrap_or_default()).await?;
             let text = match client.group_status(group.clone()).await?.maintenance_until {
                 _ if end => format!("the maintenance of {group} has ended"),
-                Some(until) => format!("{group} is in maintenance until {until}"),
+                Some(until) => format!("{group} is in maintenance until {}", time_text(until)),
                 None => format!("{group} is in maintenance until `tasuki group maintenance {group} --end`"),
             };
             show_accepted(context, accepted, &text)?;

@@ -10,6 +10,7 @@ use tasuki_core::{
     events::{EventLog, fill},
     registry::{Change, Key, state::HISTORY_LIMIT},
 };
+use tasuki_render::internal::time_zone::time_text;
 pub use tasuki_render::spans::Since;
 use tasuki_render::{
     internal::history::{condensed, without_transitions},
@@ -140,7 +141,7 @@ fn render_for_scripts(changes: &[Change], events: &EventLog, color: bool) -> Str
 fn row(change: &Change, stored_as: &str) -> Vec<Cell> {
     vec![
         change.revision.to_string().into(),
-        change.at.to_string().into(),
+        time_text(change.at).into(),
         Cell::new(&change.author, Style::Dim),
         change.what.as_str().into(),
         change.reason.clone().unwrap_or_default().into(),

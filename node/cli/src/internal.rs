@@ -13,17 +13,21 @@ use tasuki_app::{
     AppError,
     wording::{self, Wording},
 };
+use tasuki_render::internal::time_zone::show_local_times;
 
 use crate::{
     ConfigBuilder, Context,
-    args::{AdminCommand, GuardArgs, LabArgs, NodeArgs, Options, TopCommand, WatchDatabaseArgs, WitnessArgs},
+    args::{
+        AdminCommand, GuardArgs, LOCAL_TIME, LabArgs, NodeArgs, Options, TopCommand, WatchDatabaseArgs,
+        WitnessArgs,
+    },
     check,
     cluster::ClusterVerb,
     fence::{self, FenceVerb},
     group::GroupVerb,
     mirror::snapshot::{self, SnapshotArgs},
     postgresql::{self, PostgresqlArgs},
-    run_command,
+    run_command, versions,
 };
 
 /// A whole command line, without the options of every command.
@@ -61,6 +65,7 @@ pub struct Admin {
     action: Action,
     /// `--force`, for a command whose variant has no field for it.
     force: bool,
+    local_time: bool,
 }
 
 #[derive(Debug)]
@@ -68,6 +73,7 @@ enum Action {
     Listed(AdminCommand),
     Postgresql(PostgresqlArgs),
     MirrorSnapshot(SnapshotArgs),
+    ConfigHistory,
     /// `fence confirm --accept-loss`.
     ConfirmWithLoss(FenceVerb),
     /// `check --now`.
@@ -85,6 +91,7 @@ impl Admin {
             ("mirror", Some(("snapshot", of_verb))) => {
                 Action::MirrorSnapshot(SnapshotArgs::from_arg_matches(of_verb)?)
             }
+            ("config", Some(("history", _))) => Action::ConfigHistory,
             ("fence", Some(("confirm", of_verb))) if of_verb.get_flag(fence::ACCEPT_LOSS) => {
                 Action::ConfirmWithLoss(FenceVerb::from_arg_matches(of_noun)?)
             }
@@ -93,23 +100,31 @@ impl Admin {
             }
             _ => return Ok(None),
         };
-        Ok(Some(Self { action, force: false }))
+        Ok(Some(Self { action, force: false, local_time: is_set(matches, LOCAL_TIME) }))
     }
 
     /// `command`, with the flags in `matches` that it has no field for.
     pub(crate) fn listed(command: AdminCommand, matches: &ArgMatches) -> Self {
         let verb = matches.subcommand().and_then(|(_, of_noun)| of_noun.subcommand());
-        let force = verb.is_some_and(|(_, of_verb)| matches!(of_verb.try_get_one("force"), Ok(Some(true))));
-        Self { action: Action::Listed(command), force }
+        let force = verb.is_some_and(|(_, of_verb)| is_set(of_verb, "force"));
+        Self { action: Action::Listed(command), force, local_time: is_set(matches, LOCAL_TIME) }
     }
 
     /// Runs the command, and returns the exit code.
     pub fn run(self, options: Options, builder: ConfigBuilder) -> ExitCode {
-        let Self { action, force } = self;
+        let Self { action, force, local_time } = self;
+        if local_time && !options.json {
+            show_local_times();
+        }
         run_command(options, builder, action.shows_staleness(), async |context| {
             wording::scope(action.wording(context.out.json), action.perform(context, force)).await
         })
     }
+}
+
+/// Whether `matches` has this flag, and it is on.
+fn is_set(matches: &ArgMatches, flag: &str) -> bool {
+    matches!(matches.try_get_one(flag), Ok(Some(true)))
 }
 
 impl Action {
@@ -135,7 +150,9 @@ impl Action {
                 Wording::Stable
             }
             Self::Postgresql(_) | Self::MirrorSnapshot(_) => Wording::Stable,
-            Self::Listed(_) | Self::ConfirmWithLoss(_) | Self::Rehearse { .. } => Wording::English,
+            Self::Listed(_) | Self::ConfigHistory | Self::ConfirmWithLoss(_) | Self::Rehearse { .. } => {
+                Wording::English
+            }
         }
     }
 
@@ -144,6 +161,7 @@ impl Action {
             Self::Listed(command) => Box::pin(crate::perform(context, command, force)).await,
             Self::Postgresql(arguments) => postgresql::perform(context, arguments).await,
             Self::MirrorSnapshot(arguments) => snapshot::perform(context, arguments).await,
+            Self::ConfigHistory => versions::history(context).await.map(|()| ExitCode::SUCCESS),
             Self::ConfirmWithLoss(verb) => {
                 fence::perform(context, verb, true).await.map(|()| ExitCode::SUCCESS)
             }

@@ -4,6 +4,7 @@ use clap::Subcommand;
 use tasuki_actors::handle::Accepted;
 use tasuki_app::{AppError, keys::KeysReport};
 use tasuki_core::registry::keys::Stage;
+use tasuki_render::internal::time_zone::time_text;
 
 use super::{Context, cluster::show_accepted};
 
@@ -87,7 +88,7 @@ fn render_report(report: &KeysReport) -> String {
         Stage::Alone => ("in use; no other keys are trusted".to_owned(), String::new()),
     };
     let since = match report.since {
-        Some(since) => format!("{since}, by {}", report.by),
+        Some(since) => format!("{}, by {}", time_text(since), report.by),
         None => "the cluster was created".to_owned(),
     };
     let mut lines = vec![

@@ -10,6 +10,7 @@ use tasuki_app::{
     error::Exit,
 };
 use tasuki_core::{registry::claims::LONGEST_DESCRIPTION, time::Timestamp};
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::spans::span;
 use tasuki_rpc::client::{Client, ResponseStream};
 use tasuki_system::{clock, job::Job};
@@ -253,7 +254,7 @@ fn render_list(locks: &[LockOrCrew], color: bool) -> String {
             program.token.map(|token| token.to_string()).unwrap_or_default().into(),
             program.server.as_str().into(),
             program.by.to_string().into(),
-            program.since.to_string().into(),
+            time_text(program.since).into(),
             program.says.as_str().into(),
         ]
     };

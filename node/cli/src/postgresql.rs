@@ -27,6 +27,7 @@ use tasuki_core::{
     registry::State,
     time::WallTime,
 };
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_rpc::client::Client;
 use tokio::time::{Instant, sleep};
 
@@ -85,7 +86,7 @@ enum Verb {
     /// Make a standby cluster stop following its upstream, and accept writes
     ///
     /// Stop the outside primary first. Without a flag, the command proceeds only if that primary's shutdown has arrived
-    /// here, and no outside server may accept writes.
+    /// here, and every outside server answers as a standby.
     PromoteCluster(promote_cluster::PromoteClusterArgs),
     /// Replace a standby's data with a copy of the primary's; the old data goes to kept/
     Rebuild {
@@ -142,8 +143,9 @@ fn render(database: &Database, color: bool) -> String {
     };
     let rows: Vec<_> = database.instances.iter().map(row).collect();
     let last_commit = database.instances.iter().filter_map(|instance| instance.last_commit_ms).max();
-    let last_commit = last_commit
-        .map(|time| format!("\nThe last replayed commit of the upstream is from {}.", WallTime(time)));
+    let last_commit = last_commit.map(|time| {
+        format!("\nThe last replayed commit of the upstream is from {}.", time_text(WallTime(time)))
+    });
     table(&["SERVER", "ROLE", "TIMELINE", "POSITION", "LAG", "STATUS"], &rows, color)
         + &last_commit.unwrap_or_default()
 }

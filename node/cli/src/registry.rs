@@ -6,6 +6,7 @@ use clap::Subcommand;
 use tasuki_app::{AppError, local::level_hold, registry::ItemView};
 use tasuki_core::events::EventLog;
 use tasuki_core::ids::Revision;
+use tasuki_render::internal::time_zone::time_text;
 
 use super::{
     Context, backup,
@@ -135,7 +136,7 @@ fn render_list(items: &[ItemView], revision: Revision, color: bool) -> String {
     let rows: Vec<Vec<Cell>> = items
         .iter()
         .map(|item| {
-            vec![item.key.as_str().into(), item.modified.to_string().into(), item.at.to_string().into()]
+            vec![item.key.as_str().into(), item.modified.to_string().into(), time_text(item.at).into()]
         })
         .collect();
     format!("{}\nrevision {revision}", table(&["KEY", "REVISION", "CHANGED"], &rows, color))

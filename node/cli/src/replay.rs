@@ -5,6 +5,7 @@ use tasuki_app::{
     replay::{self, DecisionLine, Replay, Round, journal_of},
 };
 use tasuki_core::ids::ServerName;
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::stored_text;
 
 use super::{
@@ -54,7 +55,7 @@ pub fn list(rounds: &[Round], color: bool) -> String {
             };
             vec![
                 round.id.to_string().into(),
-                round.at.to_string().into(),
+                time_text(round.at).into(),
                 round.about.as_str().into(),
                 format!("{}{more}", stored_text::command(first.map_or("", |line| line.what.as_str()))).into(),
                 stored_text::reason(first.map_or("", |line| line.reason.as_str())).into_owned().into(),

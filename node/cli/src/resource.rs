@@ -19,6 +19,7 @@ use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     time::WallTime,
 };
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::{resources, spans::since};
 use tasuki_rpc::client::{Client, Goal};
 use tasuki_system::sanitise::harmless;
@@ -371,7 +372,7 @@ async fn log(
 /// Renders a log line, with the program's own escape sequences neutralised.
 fn render_log_line(context: &Context, line: &OutputLine) -> String {
     let text = harmless(line.text.trim_end_matches('\r'), false);
-    let prefix = format!("{}  {}", line.at, line.server);
+    let prefix = format!("{}  {}", time_text(line.at), line.server);
     format!("{}  {text}", Style::Dim.paint(&prefix, context.out.color))
 }
 

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use tasuki_app::{AppError, membership::Removal, status::ServerState};
 use tasuki_core::ids::{NetworkName, ServerName};
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::spans::span;
 use tasuki_rpc::client::Client;
 
@@ -177,7 +178,9 @@ pub(super) async fn perform(context: &Context, verb: ServerVerb) -> Result<ExitC
             let (revision, until) = client.server_pause(name, ms, end, because.unwrap_or_default()).await?;
             let value = json!({ "server": server, "revision": revision, "paused_until": until });
             context.show_outcome(&value, |_| match until {
-                Some(until) => format!("nothing is taken from {server} until {until} (revision {revision})"),
+                Some(until) => {
+                    format!("nothing is taken from {server} until {} (revision {revision})", time_text(until))
+                }
                 None => format!("{server} has no announced pause now (revision {revision})"),
             })?;
         }

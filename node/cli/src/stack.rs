@@ -3,6 +3,7 @@
 use clap::Subcommand;
 use serde_json::json;
 use tasuki_app::{AppError, stack::PartStatus};
+use tasuki_render::internal::time_zone::time_text;
 
 use super::{
     Context,
@@ -30,7 +31,7 @@ pub fn render(parts: &[PartStatus], color: bool) -> String {
             true => Cell::new("running", Style::Good),
             false => Cell::new("not running", Style::Bad),
         };
-        let since = if part.since.0 == 0 { String::new() } else { part.since.to_string() };
+        let since = if part.since.0 == 0 { String::new() } else { time_text(part.since) };
         vec![
             part.name.as_str().into(),
             state,

@@ -1,9 +1,48 @@
-//! `tasuki config diff | rollback`
+//! `tasuki config history | diff | rollback`
 
-use tasuki_app::{AppError, error::Exit, versions::Rollback};
+use clap::Command;
+use tasuki_app::{AppError, error::Exit, internal::config_history::KeptConfig, versions::Rollback};
 use tasuki_core::ids::Revision;
+use tasuki_render::internal::time_zone::time_text;
 
-use super::{Context, output::Style, plan};
+use super::{
+    Context,
+    output::{Cell, Style, table},
+    plan,
+};
+
+/// The most changes that a row of the history names.
+const CHANGES_SHOWN: usize = 3;
+
+pub(super) fn history_command() -> Command {
+    Command::new("history").about("List the kept configurations, with their revisions and changes")
+}
+
+pub(super) async fn history(context: &Context) -> Result<(), AppError> {
+    let kept = context.connect().await?.config_history().await?;
+    context.out.show(&kept, |kept| render_history(kept, context.out.color))
+}
+
+fn render_history(kept: &[KeptConfig], color: bool) -> String {
+    let row = |(index, config): (usize, &KeptConfig)| -> Vec<Cell> {
+        let active = if index + 1 == kept.len() { " (active)" } else { "" };
+        let changes = match index {
+            0 => Cell::new("the oldest configuration that is kept", Style::Dim),
+            _ if config.changes.is_empty() => Cell::new("no visible change", Style::Dim),
+            _ => summarise_changes(config).into(),
+        };
+        let revision = format!("{}{active}", config.revision);
+        vec![revision.into(), time_text(config.at).into(), Cell::new(&config.author, Style::Dim), changes]
+    };
+    let rows: Vec<_> = kept.iter().enumerate().map(row).collect();
+    table(&["REVISION", "TIME", "AUTHOR", "CHANGES"], &rows, color)
+}
+
+fn summarise_changes(config: &KeptConfig) -> String {
+    let shown = config.changes.iter().take(CHANGES_SHOWN).map(|it| format!("{} {}", it.change, it.path));
+    let rest = config.changes.len().saturating_sub(CHANGES_SHOWN);
+    shown.chain((rest > 0).then(|| format!("and {rest} more"))).collect::<Vec<_>>().join(", ")
+}
 
 pub(super) async fn diff(context: &Context, from: u64, to: Option<u64>) -> Result<(), AppError> {
     let text = context.connect().await?.config_diff(Revision(from), to.map(Revision)).await?;

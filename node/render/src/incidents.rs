@@ -8,6 +8,8 @@ use tasuki_core::{
     time::WallTime,
 };
 
+use crate::internal::time_zone::time_text;
+
 use crate::{
     since,
     table::{Cell, Style, table},
@@ -80,7 +82,7 @@ fn outage_row(outage: &OutageReport) -> Vec<Cell> {
     row.extend(
         [&outage.from, &outage.to].map(|server| Cell::from(server.as_ref().map_or("", |name| name.as_str()))),
     );
-    row.push(outage.since.to_string().into());
+    row.push(time_text(outage.since).into());
     let phases = [Some(outage.detected), outage.assigned, outage.online, outage.checked];
     row.extend(phases.map(|at| Cell::from(at.map(after).unwrap_or_default())));
     row.push(match (outage.until, outage.online) {

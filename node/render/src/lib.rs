@@ -38,6 +38,8 @@ use tasuki_core::{
     verdict::Verdict,
 };
 
+use self::internal::time_zone::{time_in_seconds, time_text};
+
 use crate::table::{Cell, Style, table};
 
 /// The warning on output from a server without quorum.
@@ -210,7 +212,7 @@ pub fn note(server: &ServerStatus) -> String {
         (None, _) => out_of_band_note(server),
     };
     let standby = server.standby.then(|| match server.standby_until {
-        Some(until) => say!("on standby until {until}", until),
+        Some(until) => say!("on standby until {until}", until = time_text(until)),
         None => say!("on standby"),
     });
     let pause = server.paused_until.map(|until| say!("pause announced until {until}", until));
@@ -287,7 +289,7 @@ pub fn group_because(group: &GroupStatus) -> String {
         stored_text::reword_reason(reason, group.server.is_some())
     };
     let maintenance = group.maintenance.then(|| match group.maintenance_until {
-        Some(until) => say!("in maintenance until {until}", until),
+        Some(until) => say!("in maintenance until {until}", until = time_text(until)),
         None => say!("in maintenance"),
     });
     let restart = group.restarting.as_ref().map(|member| say!("restarting {member}", member));
@@ -470,9 +472,7 @@ fn resource_cell(state: ResourceState) -> Cell {
 /// Formats a time, and how long ago it was.
 #[must_use]
 pub fn since(at: WallTime, now: WallTime) -> String {
-    let text = at.to_string();
-    let seconds = text.get(..19).unwrap_or(&text).replace('T', " ");
-    format!("{seconds}Z ({})", format_duration(now.0.saturating_sub(at.0) / 1000))
+    format!("{} ({})", time_in_seconds(at), format_duration(now.0.saturating_sub(at.0) / 1000))
 }
 
 fn format_duration(seconds: u64) -> String {
@@ -539,7 +539,7 @@ pub fn changes(all: &[Change], color: bool) -> Vec<String> {
 pub fn changes_with(all: &[Change], events: &EventLog, color: bool) -> Vec<String> {
     let line = |change: &Change| {
         let why = change.reason.as_ref().map_or_else(String::new, |reason| format!(": {reason}"));
-        let line = format!("{:>6}  {}  {}{why}", change.revision, change.at, change.what);
+        let line = format!("{:>6}  {}  {}{why}", change.revision, time_text(change.at), change.what);
         format!("{line}  {}", Style::Dim.paint(&format!("({})", change.author), color))
     };
     stored_text::changes_in(&fill, all, events).iter().map(line).collect()

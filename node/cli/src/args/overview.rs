@@ -11,17 +11,14 @@ pub(super) const TASKS: &[Task] = &[
     (
         "Daily operation",
         &[
-            "status", "group", "resource", "server", "config", "incident", "alert", "explain", "plan",
-            "history",
+            "status", "check", "group", "resource", "mirror", "server", "config", "incident", "alert",
+            "explain", "plan", "history",
         ],
     ),
     ("Setup", &["lab", "cluster", "single", "import", "type", "pool", "completion", "manual"]),
-    ("Data and backups", &["mirror", "postgresql", "registry"]),
+    ("Databases and backups", &["postgresql", "registry"]),
     ("Quorum and fencing", &["fence", "witness", "vote"]),
-    (
-        "Monitoring and diagnosis",
-        &["check", "monitor", "event", "drill", "log", "replay", "stack", "profile"],
-    ),
+    ("Monitoring and diagnosis", &["monitor", "event", "drill", "log", "replay", "stack", "profile"]),
     ("Access", &["web", "keys"]),
     ("Coordination of programs", &["lock", "crew"]),
     ("Compatibility", &["watch-database", "faces"]),

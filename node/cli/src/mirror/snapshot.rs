@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{Args, Command, CommandFactory as _, Parser, Subcommand};
 use tasuki_app::{AppError, error::Exit, mirrors::SnapshotPart};
 use tasuki_core::ids::{GroupName, ServerName};
+use tasuki_render::internal::time_zone::time_text;
 
 use super::bytes;
 use crate::{
@@ -136,7 +137,7 @@ fn render(parts: &[SnapshotPart], color: bool) -> String {
             part.name.as_str().into(),
             part.server.as_str().into(),
             part.volume.as_str().into(),
-            part.taken_at.to_string().into(),
+            time_text(part.taken_at).into(),
             format!("{} ms", part.paused_ms).into(),
             stored,
             part.location.as_ref().map(|path| path.display().to_string()).unwrap_or_default().into(),

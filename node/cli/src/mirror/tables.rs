@@ -2,6 +2,7 @@
 
 use tasuki_app::mirrors::{CopyStatus, ProgressView, ReplicaIo, VolumeStatus, remedy};
 use tasuki_core::mirror::{Colour, DiskState, LinkState, Role};
+use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::mirror::{amount, repair_advice};
 pub use tasuki_render::mirror::{bytes, verdict};
 
@@ -150,7 +151,7 @@ pub(super) fn detail_with_io(volume: &VolumeStatus, io: &[ReplicaIo], color: boo
             ),
         );
     }
-    line("verified", volume.verified_at.map(|at| at.to_string()).unwrap_or_default());
+    line("verified", volume.verified_at.map(time_text).unwrap_or_default());
     if !volume.different.is_empty() {
         line(
             "differences",

@@ -145,7 +145,11 @@ fn summary(burst: &[Report<'_>]) -> Option<Change> {
     ];
     Some(Change {
         what: clauses.into_iter().flatten().collect::<Vec<_>>().join("; "),
-        reason: Some(say!("summary of {count} changes, until {time}", count = burst.len(), time = last.at)),
+        reason: Some(say!(
+            "summary of {count} changes, until {time}",
+            count = burst.len(),
+            time = super::time_zone::time_text(last.at)
+        )),
         ..first.clone()
     })
 }

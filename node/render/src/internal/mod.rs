@@ -2,3 +2,4 @@
 //! any release may change or remove them.
 
 pub mod history;
+pub mod time_zone;
