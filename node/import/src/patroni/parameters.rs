@@ -84,7 +84,7 @@ fn keep_wal(table: &mut Table, member: &mut Member, model: &mut Model) {
     // Patroni uses slots unless they are switched off.
     if member.take("postgresql.use_slots").is_none_or(|value| super::is_on(&value)) {
         table.entry("wal_keep_size").or_insert(WAL_INSTEAD_OF_SLOTS.into());
-        let text = "`postgresql.use_slots`: an absent standby has no slot, so only wal_keep_size or an archive saves it a new copy";
+        let text = "`postgresql.use_slots`: an absent standby has no slot; Tasuki raises wal_keep_size for it instead, as far as the disk allows";
         model.note(at, text);
     }
 }

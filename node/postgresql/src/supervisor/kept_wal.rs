@@ -1,12 +1,12 @@
 //! Keeps WAL for absent standbys; see [`tasuki_core::internal::wal_retention`].
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tasuki_core::internal::wal_retention::Stragglers;
 
 use super::{Background, Instance, SLOW_INTERVAL};
 use crate::{
-    Result, Stopwatch,
+    Result,
     postgres::{Postgres, review_kept_wal},
 };
 
@@ -16,7 +16,8 @@ const GRACE: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct WalKeeper {
     stragglers: Stragglers,
-    straggling: Stopwatch,
+    /// The primary's term, and when this server first saw it.
+    term: Option<(u64, Instant)>,
     /// Whether the last review was for a straggler. An earlier supervisor may have had one.
     had_straggler: Option<bool>,
     /// It may wait for the disk, and returns whether the value in effect could fill the disk.
@@ -41,8 +42,10 @@ impl WalKeeper {
         };
         let others = instance.members.keys().filter(|it| **it != record.primary && **it != parameters.server);
         let needed = self.stragglers.observe(&others.cloned().collect(), record, health, &parameters.policy);
-        let straggling = self.straggling.observe(needed.is_some());
-        let is_due = if needed.is_some() { straggling >= GRACE } else { self.had_straggler != Some(false) };
+        self.term.take_if(|(term, _)| *term != record.term);
+        let (_, began) = self.term.get_or_insert_with(|| (record.term, Instant::now()));
+        let is_due =
+            if needed.is_some() { began.elapsed() >= GRACE } else { self.had_straggler != Some(false) };
         let (parameters, waker) = (parameters.clone(), instance.waker.clone());
         let review = move || {
             // The next round writes the setting.

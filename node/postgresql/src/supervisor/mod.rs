@@ -312,7 +312,10 @@ impl Supervisor<'_> {
                     self.primary = Some(Primary::new(instance, &record)?);
                     self.follower = Follower::default();
                 }
-                self.primary.as_mut().map_or(Ok(String::new()), |primary| primary.round(instance, record))?
+                let status = self.primary.as_mut().map(|primary| primary.round(instance, record));
+                // It may just have dropped a dead standby, for which every further round waits until its connection ends.
+                self.wal.round(instance);
+                status.unwrap_or(Ok(String::new()))?
             }
             _ => {
                 // It has a history of its own now, which no rewind may discard.
