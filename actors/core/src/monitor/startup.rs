@@ -79,6 +79,14 @@ impl Startup {
         self.period = self.applies.then_some(Period { began, limit, has_failed: false });
     }
 
+    /// A start that the registry may show later. That second [`Self::on_start`] still counts as part of a recovery.
+    pub(super) fn on_unrecorded_start(&mut self, began: Timestamp, limit: Duration, has_failed: bool) {
+        let is_recovering = self.is_recovering || has_failed;
+        self.is_recovering = is_recovering;
+        self.on_start(began, limit);
+        self.is_recovering = is_recovering;
+    }
+
     pub fn on_pass(&mut self, now: Timestamp) {
         self.is_recovering = false;
         if let Some(period) = self.period.take() {

@@ -144,8 +144,10 @@ pub struct Watch {
     startup: Startup,
     is_in_outage: bool,
     dependence: Dependence,
-    /// When this monitor last learnt of a change or a start of its service.
-    service_known_at: Timestamp,
+    /// When this monitor last saw its service come online.
+    online_since: Timestamp,
+    /// A later start on this server, which has had its grace period since the service's state last changed.
+    excused_start: Option<Timestamp>,
     /// The running probe began before the service was online.
     probe_predates_service: bool,
     phase: Phase,
@@ -188,7 +190,8 @@ impl Watch {
             startup: Startup::new(config),
             is_in_outage: false,
             dependence: Dependence::new(config),
-            service_known_at: now,
+            online_since: now,
+            excused_start: None,
             probe_predates_service: false,
             phase: Phase::Off,
             probing: false,
@@ -265,7 +268,10 @@ impl Watch {
     ) -> bool {
         let before = self.dependence.set_service(service);
         if before != service {
-            self.service_known_at = now;
+            self.excused_start = None;
+            if service == ServiceState::Online {
+                self.online_since = now;
+            }
         }
         let was_online = before == ServiceState::Online;
         let is_online = service == ServiceState::Online;
@@ -292,18 +298,12 @@ impl Watch {
     /// start only after a commit, and may never show a quick restart, so the grace period cannot wait for it.
     #[doc(hidden)]
     pub fn on_member_start(&mut self, started: Timestamp, grace: impl FnOnce() -> Duration) {
-        if started <= self.service_known_at {
-            return;
-        }
-        self.service_known_at = started;
-        match self.dependence.service() {
-            _ if !self.dependence.needs_service() || self.injected_failure.is_some() => {}
-            ServiceState::Online => {
-                self.startup.on_stop(self.state == MonitorState::Error);
-                self.startup.on_start(started, grace());
-            }
-            ServiceState::Failed => self.startup.on_start(started, grace()),
-            ServiceState::Changing | ServiceState::Stopped => {}
+        let is_new = started > self.online_since && self.excused_start != Some(started);
+        // In the other states, a failure asks for no recovery.
+        let may_recover = matches!(self.dependence.service(), ServiceState::Online | ServiceState::Failed);
+        if is_new && may_recover && self.dependence.needs_service() && self.injected_failure.is_none() {
+            self.excused_start = Some(started);
+            self.startup.on_unrecorded_start(started, grace(), self.state == MonitorState::Error);
         }
     }
 

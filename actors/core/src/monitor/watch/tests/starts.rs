@@ -129,6 +129,16 @@ fn a_local_start_that_the_registry_does_not_show_has_one_grace_period() {
 }
 
 #[test]
+fn a_retry_keeps_its_grace_period_when_the_earlier_failure_is_shown_late() {
+    let http = TypedConfig { name: "http".into(), values: BTreeMap::new(), per_server: BTreeMap::new() };
+    let mut watch = probing_always(MonitorKind::Look(http));
+    watch.on_member_start(at(31), || Duration::from_secs(20));
+    set_service(&mut watch, ServiceState::Failed, 32);
+    watch.on_member_start(at(31), || Duration::from_secs(20));
+    assert!(!recovers_at(&mut watch, 33) && recovers_at(&mut watch, 51));
+}
+
+#[test]
 fn a_local_start_excuses_neither_a_check_of_the_server_nor_a_failure_after_a_pass() {
     let mut watch = probing_always(script());
     watch.on_member_start(at(31), || Duration::from_secs(20));
