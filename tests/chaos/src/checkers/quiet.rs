@@ -4,16 +4,16 @@
 //! Each of these counts at the time at which Tasuki says that it began. A message that arrives during planned work may
 //! be about an earlier fault, and one about planned work may arrive during the next fault.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
-use super::{Checker, Finding, recovers::JITTER, undisturbed::STALLED};
+use super::{Checker, Finding, recovers::JITTER, truthful::SAVED_TIME, undisturbed::STALLED};
 use crate::{
     history::{Alert, Event, History, Millis, Round, WallTime, alerts, messages, reports},
     plan::Step,
     workloads::MIXED_VERSIONS,
 };
 
-pub const CHECKER: Checker = Checker { name: "quiet", check, exceptions: &[STALLED, JITTER] };
+pub const CHECKER: Checker = Checker { name: "quiet", check, exceptions: &[STALLED, JITTER, SAVED_TIME] };
 
 /// Actions, each with some of its variants. An empty list stands for all of them.
 type Actions = &'static [(&'static str, &'static [&'static str])];
@@ -49,6 +49,8 @@ const LASTING_DAMAGE: Actions =
 const AFTERMATH: Millis = 20_000;
 /// An outage counts from the last message of the lost server, which may have come this long before the fault.
 const LAST_MESSAGE: Millis = 1_000;
+/// The outage of a node that has restarted counts from its saved time, which may be this old.
+const SAVED_TIME_AGE: Millis = 10_000;
 
 fn check(history: &History) -> Vec<Finding> {
     // The older version pages.
@@ -57,7 +59,8 @@ fn check(history: &History) -> Vec<Finding> {
     }
     let stretches = quiet_stretches(history);
     let mut findings = Vec::new();
-    let mut judge = |kind, since: WallTime, subject: &str, text: String| {
+    let backdated = backdated_incidents(history);
+    let mut judge = |kind, since: WallTime, incident: Option<u64>, subject: &str, text: String| {
         let at = history.time_of(since);
         let Some((_, round)) = stretches.iter().find(|(span, _)| span.contains(&at)) else { return };
         let steps: Vec<String> = history.steps_of(*round).iter().map(Step::to_string).collect();
@@ -65,6 +68,7 @@ fn check(history: &History) -> Vec<Finding> {
         findings.push(
             Finding::new(kind, at, subject, format!("{text}, during {}", steps.join(" and ")))
                 .allow(STALLED, round.host_stalled())
+                .allow(SAVED_TIME, incident.is_some_and(|id| backdated.contains(&id)))
                 .allow(JITTER, subject.starts_with("detect-too-tight ")),
         );
     };
@@ -72,23 +76,44 @@ fn check(history: &History) -> Vec<Finding> {
     let is_alarm = |alert: &&Alert| alert.severity != "info" && !alert.over;
     for alert in alerts(&history.entries).filter(is_alarm) {
         let text = format!("{} {}: {}", alert.severity, alert.kind, alert.text);
-        judge("alert-raised", alert.at, &subject(alert), text);
+        judge("alert-raised", alert.at, None, &subject(alert), text);
     }
     for incident in reports(&history.entries).flat_map(|(_, report)| &report.incidents) {
         let name = format!("incident {}", incident.id);
-        judge("incident-opened", incident.since, &name, format!("{name}: {}", incident.text));
+        judge(
+            "incident-opened",
+            incident.since,
+            Some(incident.id),
+            &name,
+            format!("{name}: {}", incident.text),
+        );
     }
     for (_, message) in messages(&history.entries).filter(|(_, message)| message.severity != "info") {
         let text = || format!("the receiver got the {} {}", message.severity, message.subject);
         if message.incident.is_some() {
-            judge("paged", message.since, &message.key, text());
+            judge("paged", message.since, message.incident, &message.key, text());
         } else {
             for alert in message.alerts.iter().filter(is_alarm) {
-                judge("paged", alert.at, &subject(alert), text());
+                judge("paged", alert.at, None, &subject(alert), text());
             }
         }
     }
     findings
+}
+
+/// The incidents that no server showed before a round with a fault, and that are dated just before that round.
+fn backdated_incidents(history: &History) -> BTreeSet<u64> {
+    let faults = history.rounds().skip(1).filter(|round| !is_planned(history.steps_of(*round), *round));
+    let faults: Vec<Millis> = faults.map(|round| round.span().start).collect();
+    let (mut seen, mut backdated) = (BTreeSet::new(), BTreeSet::new());
+    for (shown, report) in reports(&history.entries) {
+        for incident in report.incidents.iter().filter(|incident| seen.insert(incident.id)) {
+            let since = history.time_of(incident.since);
+            let is_of = |fault: &Millis| (since..shown.min(since + SAVED_TIME_AGE)).contains(fault);
+            backdated.extend(faults.iter().any(is_of).then_some(incident.id));
+        }
+    }
+    backdated
 }
 
 /// The times in which only planned work can have had an effect, each with its round.
@@ -217,6 +242,28 @@ mod tests {
         assert_eq!(verdict(MOVE, &[FAULT], &page(9_900)), QUIET);
         assert_eq!(verdict(MOVE, &[FAULT], &page(8_900)), ["paged"]);
         assert_eq!(verdict(MOVE, &[MOVE], &page(9_900)), ["paged"]);
+    }
+
+    #[test]
+    fn an_incident_belongs_to_the_next_fault_only_if_it_was_first_shown_after_it() {
+        let with_report_at = |shown| {
+            let (mut example, opened) =
+                (Example::new(), Incident { since: 2_000, ..incident("resolved", 0) });
+            example.at(1_000).round_of(&[MOVE]).at(8_000);
+            example.reports(|report| {
+                report.incidents = Vec::from_iter((shown == 8_000).then(|| opened.clone()))
+            });
+            example
+                .at(9_999)
+                .event(Event::RoundEnded { recovered: true })
+                .at(10_000)
+                .round_of(&[FAULT])
+                .at(15_000);
+            example.reports(|report| report.incidents = vec![opened.clone()]);
+            example.violations(&CHECKER)
+        };
+        assert_eq!(with_report_at(8_000), ["incident-opened"]);
+        assert_eq!(with_report_at(15_000), QUIET);
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(super) const PLANNED: Exception = Exception {
 const UNCHECKED: Exception =
     Exception { page: "services/resources.md", sentence: "Add a [monitor](monitors.md) to detect a hang." };
 
-const SAVED_TIME: Exception = Exception {
+pub(super) const SAVED_TIME: Exception = Exception {
     page: "observe/incidents.md",
     sentence: "If all servers were off, or a server or its node is back before it is declared lost, the outage counts \
                from its last saved time, and is up to 10 s too long.",
