@@ -4,7 +4,13 @@
 //! `UPDATE=1 cargo test -p tasuki-config --test files reference` regenerates it.
 #![allow(clippy::unwrap_used)]
 
-use std::{env, fmt::Write as _, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    env,
+    fmt::Write as _,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use tasuki_config::{
     Code,
@@ -16,6 +22,9 @@ use tasuki_core::{
     types::{ALL_TYPES, AttributeKind, BuiltIn, Preset, ResourceType, find},
 };
 use tasuki_probes::{PROBE_TYPES, ProbeType};
+
+const MIXED_VERSIONS: &str = "operate/mixed-versions.md";
+const LEVELS_HEAD: &str = "| level | section | keys |\n|---|---|---|\n";
 
 const BEGINNING: &str = r#"# Configuration reference
 
@@ -235,17 +244,42 @@ fn parts() -> Vec<Part> {
 
 #[test]
 fn the_page_matches_the_tables() {
-    let mut page = BEGINNING.to_owned();
+    let (mut page, mut levels) = (BEGINNING.to_owned(), BTreeMap::<(u32, String), Vec<String>>::new());
     for Part { title, text } in parts() {
-        write!(page, "\n## {title}\n\n{text}\n").unwrap();
+        write!(page, "\n## {title}\n\n").unwrap();
+        for line in text.lines() {
+            let Some((row, rest)) = line.split_once(". Needs feature level ") else {
+                writeln!(page, "{line}").unwrap();
+                continue;
+            };
+            let (level, rest) = rest.split_once(' ').unwrap();
+            let key = row.split(" | ").next().unwrap().trim_start_matches("| ");
+            levels.entry((level.parse().unwrap(), title.clone())).or_default().push(key.to_owned());
+            writeln!(page, "{row} {rest}").unwrap();
+        }
     }
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    assert_page_is("configuration.md", &page);
+
+    // The levels matter only during an upgrade, so they end the page about that.
+    let mixed = fs::read_to_string(docs().join(MIXED_VERSIONS)).unwrap();
+    let mut mixed = format!("{}{LEVELS_HEAD}", mixed.split_once(LEVELS_HEAD).unwrap().0);
+    for ((level, section), keys) in levels {
+        writeln!(mixed, "| {level} | {section} | {} |", keys.join(", ")).unwrap();
+    }
+    assert_page_is(MIXED_VERSIONS, &mixed);
+}
+
+fn docs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs")
+}
+
+fn assert_page_is(name: &str, text: &str) {
     if env::var_os("UPDATE").is_some() {
-        fs::write(&file, &page).unwrap();
+        fs::write(docs().join(name), text).unwrap();
     }
     assert!(
-        fs::read_to_string(&file).unwrap_or_default() == page,
-        "UPDATE=1 regenerates docs/configuration.md"
+        fs::read_to_string(docs().join(name)).unwrap_or_default() == text,
+        "UPDATE=1 regenerates docs/{name}"
     );
 }
 

@@ -32,7 +32,7 @@ pub(super) const TYPE: ResourceType = ResourceType {
             "protocol",
             AttributeKind::Word(&["tcp", "http", PATRONI]),
             "The owner answers HTTP with 200. The group's other servers refuse connections (`tcp`), or answer 503. With \
-             `patroni`, all answer [Patroni's paths](services/postgresql.md#load-balancers); that needs feature level 34.",
+             `patroni`, all answer [Patroni's paths](services/postgresql.md#load-balancers).",
         )
         .default(Preset::Text("tcp")),
         attribute("listen", AttributeKind::Address, "The local address; by default all.").per_server(),

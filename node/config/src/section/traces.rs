@@ -9,7 +9,7 @@ use crate::{problem::Code, reader::Section};
 
 #[rustfmt::skip]
 pub(crate) static KEYS: LazyLock<Vec<Key<TracesConfig>>> = LazyLock::new(|| vec![
-    key!(TracesConfig.url, TEXT, "The collector's OTLP/HTTP endpoint, such as `\"http://10.1.0.5:4318\"`. Without a path, `/v1/traces` is used. `https://` needs feature level 21.")
+    key!(TracesConfig.url, TEXT, "The collector's OTLP/HTTP endpoint, such as `\"http://10.1.0.5:4318\"`. Without a path, `/v1/traces` is used.")
         .required("url = \"http://HOST:4318\""),
 ]);
 
