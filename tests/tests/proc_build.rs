@@ -69,5 +69,6 @@ fn a_running_cluster_is_changed_by_its_plan() {
     let now = succeeded(&trio.servers[1].tasuki(&["config", "show"]).unwrap()).unwrap();
     let now = parse(&now, "").unwrap().config;
     assert_eq!(now.settings.comment, "changed <i>here</i>");
-    assert_eq!(now.groups, parse(&config, "").unwrap().config.groups);
+    let expected = config.replace("wait = false\n", "wait = false\nstop_timeout = \"77s\"\n");
+    assert_eq!(now.groups, parse(&expected, "").unwrap().config.groups);
 }

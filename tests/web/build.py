@@ -214,6 +214,35 @@ def change(builder, base):
     say("a running cluster was changed by its plan")
 
 
+def edit_one(builder, base):
+    """One resource, from its own page."""
+    page = builder.page
+    page.goto(base + "/resource/web")
+    builder.picture("resource-page")
+    page.get_by_role("link", name="Edit web").click()
+    expect(page.get_by_role("group", name="Steps")).to_have_count(0)
+    expect(page.locator("[name=file]")).to_be_hidden()
+    expect(page.locator("fieldset.item")).to_have_count(1)
+    timeout = page.locator('[name^="now member/"][name$=" stop_timeout"]')
+    page.locator("details", has=timeout).locator("> summary").click()
+    timeout.fill("soon")
+    expect(page.locator("#wrong")).to_contain_text("is not a valid duration")
+    timeout.fill("77s")
+    expect(page.locator("#wrong")).not_to_contain_text("✖")
+    builder.picture("resource-form")
+    builder.press("Review the change")
+    expect(page.locator(".difference")).to_contain_text('+stop_timeout = "77s"')
+    builder.press("Back")
+    expect(timeout).to_have_value("77s")
+    builder.press("Review the change")
+    builder.picture("resource-review")
+    builder.press("Push this configuration")
+    expect(page.get_by_text("The configuration is revision")).to_be_visible()
+    page.get_by_role("link", name="Resource web").click()
+    expect(page.locator("dl.keys")).to_contain_text("77s")
+    say("one resource was changed in place")
+
+
 def main():
     program, link, folder, part = sys.argv[1], sys.argv[2], pathlib.Path(sys.argv[3]), sys.argv[4]
     folder.mkdir(parents=True, exist_ok=True)
@@ -234,6 +263,7 @@ def main():
             builder.page.get_by_role("button", name="Log in").click()
             expect(builder.page.get_by_role("heading", name="Overview")).to_be_visible()
             change(builder, link.split("/login/")[0])
+            edit_one(builder, link.split("/login/")[0])
         browser.close()
     say("all was seen")
 
