@@ -38,8 +38,16 @@ fn render_history(kept: &[KeptConfig], color: bool) -> String {
     table(&["REVISION", "TIME", "AUTHOR", "CHANGES"], &rows, color)
 }
 
+/// Leaves out the levels that only the configuration's JSON has.
+fn as_in_file(path: &str) -> String {
+    [".resource.kind.", ".kind.", ".values."]
+        .iter()
+        .fold(path.to_owned(), |path, level| path.replace(level, "."))
+}
+
 fn summarise_changes(config: &KeptConfig) -> String {
-    let shown = config.changes.iter().take(CHANGES_SHOWN).map(|it| format!("{} {}", it.change, it.path));
+    let shown =
+        config.changes.iter().take(CHANGES_SHOWN).map(|it| format!("{} {}", it.change, as_in_file(&it.path)));
     let rest = config.changes.len().saturating_sub(CHANGES_SHOWN);
     shown.chain((rest > 0).then(|| format!("and {rest} more"))).collect::<Vec<_>>().join(", ")
 }

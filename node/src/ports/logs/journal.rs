@@ -64,8 +64,7 @@ fn parse(entry: &str) -> Option<(WallTime, String)> {
 mod tests {
     use super::*;
 
-    const NEWEST_FIRST: &str = r#"{"__REALTIME_TIMESTAMP":"3000999","MESSAGE":"ERROR
-DETAIL"}
+    const NEWEST_FIRST: &str = r#"{"__REALTIME_TIMESTAMP":"3000999","MESSAGE":"ERROR\nDETAIL"}
 Journal file system@1.journal~ is truncated, ignoring file.
 {"__REALTIME_TIMESTAMP":"2000000","MESSAGE":[97,255,27]}
 {"__REALTIME_TIMESTAMP":"1000000","MESSAGE":"ready"}
