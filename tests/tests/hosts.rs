@@ -49,5 +49,6 @@ mod promised_output;
 mod released;
 mod tutorial_pacemaker;
 mod tutorial_proxy;
+mod tutorial_recipes;
 mod tutorial_replication;
 mod tutorial_snapshots;

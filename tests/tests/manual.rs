@@ -11,14 +11,17 @@ use tasuki_cli::args::CommandLine;
 
 const MAX_LINES: usize = 300;
 
-/// Generated references, which may exceed [`MAX_LINES`].
-const GENERATED: [&str; 3] = ["docs/configuration.md", "docs/grpc.md", "docs/errors/README.md"];
+/// The generated references and the changelog, which may exceed [`MAX_LINES`].
+const UNLIMITED: [&str; 4] =
+    ["CHANGELOG.md", "docs/configuration.md", "docs/grpc.md", "docs/errors/README.md"];
 
 /// Names that are assigned a value, but not in a cluster's configuration.
 const FOREIGN_KEYS: &[&str] = &[
     // Databases.
     "archive_mode",
     "ignore_db_dirs",
+    "innodb_flush_log_at_trx_commit",
+    "sync_binlog",
     "wal_level",
     // Resource and fence agents.
     "force_unmount",
@@ -270,10 +273,10 @@ fn the_port_table_lists_exactly_the_default_ports() {
 }
 
 #[test]
-fn only_generated_references_are_long() {
+fn only_generated_references_and_the_changelog_are_long() {
     let mut long = Vec::new();
     for (path, page) in pages() {
-        if page.lines().count() > MAX_LINES && !GENERATED.iter().any(|name| path.ends_with(name)) {
+        if page.lines().count() > MAX_LINES && !UNLIMITED.iter().any(|name| path.ends_with(name)) {
             long.push(path);
         }
     }

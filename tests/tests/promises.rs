@@ -78,7 +78,7 @@ fn every_command_and_flag_that_was_there_is_there() {
 
 fn walk(command: &Command, path: &str, now: &mut BTreeSet<String>) {
     // Global flags are listed once, without a command.
-    let everywhere = ["data", "address", "identity", "json", "idempotent", "color"];
+    let everywhere = ["data", "address", "identity", "json", "idempotent", "color", "local-time"];
     let own = |arg: &&Arg| path.is_empty() || !everywhere.contains(&arg.get_id().as_str());
     let visible = command.get_arguments().filter(own).filter(|arg| !arg.is_hide_set());
     let visible = visible.filter(|arg| !["help", "version"].contains(&arg.get_id().as_str()));

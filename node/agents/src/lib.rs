@@ -26,6 +26,7 @@ mod route;
 mod running_configs;
 mod script;
 mod systemd;
+mod takeover;
 mod tool;
 mod unmanaged;
 
@@ -50,10 +51,13 @@ use tasuki_core::{
     config::{FloatingIpConfig, GroupConfig, ResourceKind, TypedConfig},
     group::isolation::units::FreezeObstacle,
     ids::{BootId, Epoch, GroupName, ResourceName, TypeName},
-    internal::rehearsal::Rehearsal,
+    internal::{
+        rehearsal::Rehearsal,
+        takeover::{Questions, ServerFacts, UnitFacts},
+    },
     registry::leftovers::Leftovers,
     time::WallTime,
-    types::{DISK, HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT},
+    types::{DISK, HEALTH_PORT, LSB, NETWORK, OCF, PROMOTED, ROUTE, SCRIPT, SYSTEMD},
 };
 use tasuki_system::{
     address::Network,
@@ -135,6 +139,14 @@ trait Agent: Send + Sync {
     async fn running(&self) -> Result<Vec<Name>, AgentError>;
     /// Stops a resource using only its record. Does nothing without one.
     async fn clean(&self, group: &GroupName, resource: &ResourceName) -> Result<(), AgentError>;
+    /// Examines a unit that is no resource yet. Only the agent for systemd has this method and the next.
+    async fn examine_outside(&self, _unit: &str) -> Result<UnitFacts, String> {
+        Err("this type has no units".to_owned())
+    }
+    /// Disables such a unit, and begins to stop it.
+    async fn release_outside(&self, _unit: &str) -> Result<(), String> {
+        Err("this type has no units".to_owned())
+    }
     /// Why a new or changed resource is refused, although a stored one like it keeps running.
     async fn unfit_if_new(&self, _typed: &TypedConfig) -> Option<String> {
         None
@@ -167,7 +179,7 @@ fn typed_agents(
 ) -> [(&'static str, Box<dyn Agent>); 9] {
     [
         (DISK, Box::new(SharedDisks::new(claims.clone()))),
-        ("systemd", Box::new(Services::new(layout, boot.clone()))),
+        (SYSTEMD, Box::new(Services::new(layout, boot.clone()))),
         (SCRIPT, Box::new(ActionScripts::new(layout, launcher.clone()))),
         (LSB, Box::new(lsb::InitScripts(launcher.clone()))),
         (OCF, Box::new(Agents::new(layout, boot, launcher.clone(), claims.clone()))),
@@ -481,6 +493,16 @@ impl ResourceCheck for SystemAgent {
 
     async fn rehearse(&self, scope: Scope<'_>) -> Rehearsal {
         self.rehearse_resources(scope).await
+    }
+
+    async fn inspect(&self, questions: Questions) -> Result<ServerFacts, String> {
+        let unit = self.typed_agents[SYSTEMD].examine_outside(&questions.unit).await?;
+        let answer = tokio::task::spawn_blocking(move || takeover::answer(&questions, unit));
+        answer.await.map_err(|error| error.to_string())?
+    }
+
+    async fn release_unit(&self, unit: &str) -> Result<(), String> {
+        self.typed_agents[SYSTEMD].release_outside(unit).await
     }
 
     async fn address_conflict(&self, address: &FloatingIpConfig) -> Option<String> {

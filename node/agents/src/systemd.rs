@@ -9,6 +9,7 @@ mod drop_in;
 mod freezing;
 mod stop;
 mod stop_command;
+mod takeover;
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +24,7 @@ use tasuki_core::{
     config::{ResourceKind, TypedConfig},
     group::isolation::units::FreezeObstacle,
     ids::{BootId, GroupName, ResourceName},
-    internal::rehearsal::Part,
+    internal::{rehearsal::Part, takeover::UnitFacts},
     types::{OWN_UNIT, unit::Activity},
 };
 use tasuki_system::{
@@ -497,6 +498,14 @@ impl Agent for Services {
             },
         };
         Validation::from_iter([objection])
+    }
+
+    async fn examine_outside(&self, unit: &str) -> Result<UnitFacts, String> {
+        self.facts_of(unit).await
+    }
+
+    async fn release_outside(&self, unit: &str) -> Result<(), String> {
+        self.disable_and_stop(unit).await
     }
 
     async fn unfit_if_new(&self, typed: &TypedConfig) -> Option<String> {

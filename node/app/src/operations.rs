@@ -30,6 +30,8 @@ const COMMAND_NAME_OVERRIDES: &[(&str, &[&str])] = &[
     ("Drill/Abort", &["drill"]),
     ("Drill/End", &["drill"]),
     ("Group/List", &["group status"]),
+    ("Takeover/Inspect", &["group add"]),
+    ("Takeover/Release", &["group add"]),
     ("Plan/Explain", &["explain"]),
     ("Plan/Forecast", &["plan"]),
     ("Plan/Matrix", &["plan"]),

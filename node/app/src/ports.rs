@@ -34,6 +34,7 @@ use tasuki_core::{
     incidents::Incident,
     internal::rehearsal::{Finding, Rehearsal},
     internal::survivor::{AwaitedPeer, ConfirmationRefusal},
+    internal::takeover::{Questions, ServerFacts, UnitFacts},
     membership::view::View,
     reason::Reason,
     registry::{
@@ -349,6 +350,16 @@ pub trait ResourceCheck: Send + Sync + 'static {
     async fn rehearse(&self, _scope: Scope<'_>) -> Rehearsal {
         Rehearsal::default()
     }
+    /// Answers the questions of `tasuki group add`.
+    #[doc(hidden)]
+    async fn inspect(&self, _questions: Questions) -> Result<ServerFacts, String> {
+        Err("it runs no services".to_owned())
+    }
+    /// Disables a systemd unit that is not a resource, and begins to stop it.
+    #[doc(hidden)]
+    async fn release_unit(&self, _unit: &str) -> Result<(), String> {
+        Err("it runs no services".to_owned())
+    }
     /// Probes an address. If another host answers: one sentence, with a remedy.
     async fn address_conflict(&self, _address: &FloatingIpConfig) -> Option<String> {
         None
@@ -468,6 +479,32 @@ pub trait Fleet: Send + Sync + 'static {
         _by: &Caller,
         _asked: OutputRequest,
     ) -> Result<ResourceOutput, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+
+    /// Asks a server, for this caller, the questions of `tasuki group add`.
+    #[doc(hidden)]
+    async fn inspect_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _questions: Questions,
+    ) -> Result<ServerFacts, AppError> {
+        Err(AppError::Unreachable(format!("{server} cannot be queried")))
+    }
+
+    /// Has a server, for this caller, disable and stop a unit.
+    #[doc(hidden)]
+    async fn release_there(
+        &self,
+        server: &ServerName,
+        _addresses: &[IpAddr],
+        _port: u16,
+        _by: &Caller,
+        _unit: &str,
+    ) -> Result<UnitFacts, AppError> {
         Err(AppError::Unreachable(format!("{server} cannot be queried")))
     }
 

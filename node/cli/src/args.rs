@@ -141,7 +141,7 @@ pub enum AdminCommand {
     /// Create, inspect and control the cluster
     #[command(subcommand)]
     Cluster(ClusterVerb),
-    /// Start, stop and move failover groups
+    /// Add, start, stop and move failover groups
     #[command(subcommand)]
     Group(GroupVerb),
     /// Show, restart and change resources, in groups or standalone, and read their logs

@@ -12,6 +12,7 @@ use tasuki_rpc::client::{Client, Goal};
 use super::{Context, args::WaitOptions, cluster::show_accepted, idempotent, wait};
 /// `tasuki group …`
 #[derive(Debug, Subcommand)]
+#[command(subcommands = [crate::group_add::command()])]
 pub enum GroupVerb {
     /// Start a group
     Start {

@@ -25,6 +25,7 @@ use crate::{
     cluster::ClusterVerb,
     fence::{self, FenceVerb},
     group::GroupVerb,
+    group_add::{self, AddArgs},
     mirror::snapshot::{self, SnapshotArgs},
     postgresql::{self, PostgresqlArgs},
     run_command, versions,
@@ -74,6 +75,7 @@ enum Action {
     Postgresql(PostgresqlArgs),
     MirrorSnapshot(SnapshotArgs),
     ConfigHistory,
+    GroupAdd(AddArgs),
     /// `fence confirm --accept-loss`.
     ConfirmWithLoss(FenceVerb),
     /// `check --now`.
@@ -92,6 +94,7 @@ impl Admin {
                 Action::MirrorSnapshot(SnapshotArgs::from_arg_matches(of_verb)?)
             }
             ("config", Some(("history", _))) => Action::ConfigHistory,
+            ("group", Some(("add", of_verb))) => Action::GroupAdd(AddArgs::from_arg_matches(of_verb)?),
             ("fence", Some(("confirm", of_verb))) if of_verb.get_flag(fence::ACCEPT_LOSS) => {
                 Action::ConfirmWithLoss(FenceVerb::from_arg_matches(of_noun)?)
             }
@@ -150,9 +153,11 @@ impl Action {
                 Wording::Stable
             }
             Self::Postgresql(_) | Self::MirrorSnapshot(_) => Wording::Stable,
-            Self::Listed(_) | Self::ConfigHistory | Self::ConfirmWithLoss(_) | Self::Rehearse { .. } => {
-                Wording::English
-            }
+            Self::Listed(_)
+            | Self::ConfigHistory
+            | Self::GroupAdd(_)
+            | Self::ConfirmWithLoss(_)
+            | Self::Rehearse { .. } => Wording::English,
         }
     }
 
@@ -162,6 +167,7 @@ impl Action {
             Self::Postgresql(arguments) => postgresql::perform(context, arguments).await,
             Self::MirrorSnapshot(arguments) => snapshot::perform(context, arguments).await,
             Self::ConfigHistory => versions::history(context).await.map(|()| ExitCode::SUCCESS),
+            Self::GroupAdd(arguments) => Box::pin(group_add::perform(context, arguments)).await,
             Self::ConfirmWithLoss(verb) => {
                 fence::perform(context, verb, true).await.map(|()| ExitCode::SUCCESS)
             }

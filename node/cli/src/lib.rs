@@ -23,6 +23,7 @@ mod event;
 mod explain;
 pub mod fence;
 mod group;
+mod group_add;
 pub mod guard;
 pub mod history;
 mod idempotent;

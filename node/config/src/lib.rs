@@ -20,6 +20,8 @@
 //! | `form` | presents a file as forms |
 //! | `layout` | locates sections in the text |
 //! | `edit::rewrite` | edits the operator's text in place |
+//! | `mirror_monitors` | adds the automatic monitors of mirrored disks |
+//! | `internal::recipes` | the sections that protect a common service |
 //! | `origin` | the comment that records a file's base revision |
 #![forbid(unsafe_code)]
 
@@ -29,6 +31,8 @@ mod draft;
 mod edit;
 pub mod form;
 mod handover;
+#[doc(hidden)] // which also keeps it out of `.ci/rust-api`
+pub mod internal;
 mod interpreter;
 mod layout;
 mod mirror_monitors;

@@ -98,15 +98,13 @@ fn the_examples_for_who_comes_from_elsewhere_make_one_configuration() {
         include_str!("../../../docs/services/recipes.md"),
         include_str!("../../../docs/migrate/from-pacemaker.md"),
     ));
-    // Both pages run nginx, and a server has a unit only once.
-    let examples = examples.replacen("nginx.service", "nginx@site.service", 1);
     let fenced = BEGINNING.replace("[[server]]\n", "[[server]]\nfence = \"pdu\"\n");
     let file = format!("{fenced}\n{examples}");
     let loaded =
         tasuki_config::parse(&file, "services/recipes.md").unwrap_or_else(|errors| panic!("{errors}"));
     assert_eq!(loaded.warnings, []);
     let groups: Vec<&str> = loaded.config.groups.keys().map(|name| name.as_str()).collect();
-    assert_eq!(groups, ["orders", "pgsql", "share", "shop", "site", "web"]);
+    assert_eq!(groups, ["pgsql", "shop", "web"]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ mod mirror_level;
 mod prefer_healthy;
 mod properties;
 mod ready;
+mod recipes;
 mod recovery_keys;
 mod reference;
 mod rewrite;

@@ -102,6 +102,12 @@ pin resource enable job
 pin resource delete job
 pin type delete worker
 pin config diff "$revision"
+pin config history
+# A takeover needs systemd, so tutorial_recipes.rs checks its keys.
+pin group add site --recipe=nginx --virtual-ip=127.88.1.101 --unit=nginx --print
+# --local-time shows the machine's time zone, and only then.
+TZ=JST-9 tasuki --local-time config history | grep -F '+09:00'
+TZ=JST-9 tasuki config history | grep '[0-9]Z '
 pin config rollback "$revision" --yes
 sed -i s/100000/200000/ cluster.toml
 pin config push cluster.toml --dry-run

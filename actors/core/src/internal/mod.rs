@@ -29,6 +29,7 @@ pub mod replica_tasks;
 pub mod room_for_copy;
 pub mod standby_cluster;
 pub mod survivor;
+pub mod takeover;
 pub mod upstream;
 pub mod verdict;
 pub mod wal_retention;

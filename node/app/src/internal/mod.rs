@@ -5,5 +5,6 @@ pub mod config_history;
 pub mod database;
 pub mod rehearsal;
 pub mod request;
+mod takeover;
 pub mod verdict;
 pub mod watches;

@@ -251,7 +251,7 @@ fn time_left(progress: &ProgressView) -> Option<String> {
 
 /// Formats progress, with a bar.
 #[must_use]
-pub(super) fn progress_bar(progress_bar: &ProgressView) -> String {
+pub(crate) fn progress_bar(progress_bar: &ProgressView) -> String {
     let parts = u128::from(progress_bar.done) * 20;
     let parts = usize::try_from(parts.checked_div(u128::from(progress_bar.total)).unwrap_or(20))
         .unwrap_or(20)

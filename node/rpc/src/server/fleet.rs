@@ -20,7 +20,10 @@ use tasuki_app::{
     support_bundle::{BundleChunk, CollectRequest},
     votes::VoteView,
 };
-use tasuki_core::ids::{Revision, ServerName, VolumeName};
+use tasuki_core::{
+    ids::{Revision, ServerName, VolumeName},
+    internal::takeover::{Questions, ServerFacts, UnitFacts},
+};
 use tasuki_identity::Identity;
 use tasuki_proto::Call;
 use tokio::time::timeout;
@@ -57,6 +60,22 @@ pub struct PeerFleet {
 }
 
 impl PeerFleet {
+    /// Makes a call for `by`, with the usual timeout.
+    async fn forward<Q: Call, A: OnWire<Q::Answer>>(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        request: Q,
+    ) -> Result<A, AppError> {
+        let client = self.connect_any(server, addresses, port).await;
+        let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
+        let answer = timeout(CALL_TIMEOUT, client.ask_on_behalf(request, by)).await;
+        answer
+            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {CALL_TIMEOUT:?}")))?
+    }
+
     /// Calls with this server's certificate.
     #[must_use]
     pub fn new(identity: Identity) -> Self {
@@ -129,12 +148,33 @@ impl Fleet for PeerFleet {
         by: &Caller,
         asked: OutputRequest,
     ) -> Result<ResourceOutput, AppError> {
-        let client = self.connect_any(server, addresses, port).await;
-        let client = client.map_err(|why| AppError::Unreachable(format!("{server}: {why}")))?;
         let request: wire::ResourceLogRequest = asked.into_wire();
-        let answer = timeout(CALL_TIMEOUT, client.ask_on_behalf(request, by)).await;
-        answer
-            .map_err(|_| AppError::Unreachable(format!("{server} did not answer within {CALL_TIMEOUT:?}")))?
+        self.forward(server, addresses, port, by, request).await
+    }
+
+    async fn inspect_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        questions: Questions,
+    ) -> Result<ServerFacts, AppError> {
+        let request =
+            wire::InspectServerRequest { server: server.to_string(), questions: questions.into_wire() };
+        self.forward(server, addresses, port, by, request).await
+    }
+
+    async fn release_there(
+        &self,
+        server: &ServerName,
+        addresses: &[IpAddr],
+        port: u16,
+        by: &Caller,
+        unit: &str,
+    ) -> Result<UnitFacts, AppError> {
+        let request = wire::ReleaseUnitRequest { server: server.to_string(), unit: unit.to_owned() };
+        self.forward(server, addresses, port, by, request).await
     }
 
     async fn clock_there(

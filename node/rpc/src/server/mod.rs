@@ -48,6 +48,7 @@ mod registry;
 mod resource;
 mod servers;
 mod stack;
+mod takeover;
 pub mod tie_break;
 mod type_;
 mod verdict;
@@ -107,6 +108,7 @@ const SERVICES: &[fn(&mut HandlerTable)] = &[
     resource::serve,
     servers::serve,
     stack::serve,
+    takeover::serve,
     type_::serve,
     verdict::serve,
     vote::serve,

@@ -112,14 +112,14 @@ impl Draft {
             draft.waiting = typed.iter().filter(|(name, _)| of_field(name)).cloned().collect();
         }
         match one("go").unwrap_or_default().as_str() {
-            "apply" => draft.add_service(has_script_dir),
+            "apply" => draft.add_service(),
             button => draft.press(button),
         }
         draft
     }
 
     /// Appends the open template's sections, if all its questions are answered.
-    fn add_service(&mut self, has_script_dir: bool) {
+    fn add_service(&mut self) {
         let (Some(service), Some(written)) = (self.service, FormDocument::read(&self.text)) else { return };
         let (sections, true) = service.sections(&written, &self.answers) else {
             self.lacks_answers = true;
@@ -130,29 +130,18 @@ impl Draft {
         let is_unnamed = written.name(cluster).is_empty();
         self.text = format!("{}\n{sections}", self.text.trim_end());
         if is_unnamed {
-            self.fill(cluster, "name", |_, _| name.clone());
-        }
-        // The template's program is its last resource.
-        let last =
-            FormDocument::read(&self.text).and_then(|written| written.places(SectionKind::Member).pop());
-        if let (Service::Postgres, Some(resource)) = (service, last) {
-            for (key, script) in [("start", Template::PostgresStart), ("stop", Template::PostgresStop)] {
-                self.fill(resource, key, |draft, field| {
-                    draft.begin_script(script, &name, field, has_script_dir)
-                });
-            }
+            self.fill(cluster, "name", &name);
         }
         self.answers.clear();
         self.go_to_step(Step::Finish);
     }
 
     /// Sets one field of a section.
-    fn fill(&mut self, section: SectionRef, key: &str, value: impl FnOnce(&mut Self, &Field) -> String) {
+    fn fill(&mut self, section: SectionRef, key: &str, value: &str) {
         let fields =
             FormDocument::read(&self.text).map(|written| written.fields(section)).unwrap_or_default();
         if let Some(field) = fields.iter().find(|field| field.key == key) {
-            let value = value(self, field);
-            self.set(section, field, "", &value);
+            self.set(section, field, "", value);
         }
     }
 

@@ -1,10 +1,13 @@
-//! Templates of whole services. Each asks for the few values that the draft does not tell, and appends a group with
+//! Templates of whole services: the recipes, and two for any unit or program. Each asks for the few values that the draft does not tell, and appends a group with
 //! its resources and monitor. A draft without servers also gets its network, servers and heartbeat path.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
-use tasuki_config::form::{FormDocument, SectionKind, names};
+use tasuki_config::{
+    form::{FormDocument, SectionKind, names},
+    internal::recipes::{Data, Disk, RECIPES, Recipe, Runs, Values},
+};
 
 use super::{field::words, notes};
 use crate::{
@@ -20,8 +23,7 @@ pub const ANSWER: &str = "ask ";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
-    Web,
-    Postgres,
+    Recipe(&'static Recipe),
     Mirrored,
     Program,
 }
@@ -49,26 +51,26 @@ fn names_of(written: &FormDocument<'_>, kind: SectionKind) -> Vec<String> {
 }
 
 impl Service {
-    pub const ALL: [Self; 4] = [Self::Web, Self::Postgres, Self::Mirrored, Self::Program];
+    fn all() -> impl Iterator<Item = Self> {
+        RECIPES.iter().map(Self::Recipe).chain([Self::Mirrored, Self::Program])
+    }
 
-    /// Its value in the form, and the default name of its group.
+    /// Its value in the form.
     pub fn word(self) -> &'static str {
         match self {
-            Self::Web => "web",
-            Self::Postgres => "db",
+            Self::Recipe(recipe) => recipe.name,
             Self::Mirrored => "store",
             Self::Program => "app",
         }
     }
 
     pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|service| service.word() == word)
+        Self::all().find(|service| service.word() == word)
     }
 
     pub fn title(self) -> &'static str {
         match self {
-            Self::Web => t!("Web server"),
-            Self::Postgres => t!("PostgreSQL on a mirrored disk"),
+            Self::Recipe(recipe) => recipe.title,
             Self::Mirrored => t!("systemd service on a mirrored disk"),
             Self::Program => t!("Any program"),
         }
@@ -76,17 +78,24 @@ impl Service {
 
     fn about(self) -> &'static str {
         match self {
-            Self::Web => t!("A floating IP address, a systemd unit and an HTTP health check."),
-            Self::Postgres => {
-                t!("A floating IP address, a disk on two servers, the database and a health check.")
+            Self::Recipe(Recipe { runs: Runs::Replicated, .. }) => {
+                t!("A floating IP address on the primary, and a standby on every other server.")
             }
+            Self::Recipe(_) if self.has_mirror() => {
+                t!("A floating IP address, a disk on two servers, the service and a health check.")
+            }
+            Self::Recipe(_) => t!("A floating IP address, a systemd unit and a health check."),
             Self::Mirrored => t!("A floating IP address, a disk on two servers and a systemd unit."),
             Self::Program => t!("A floating IP address and a supervised process."),
         }
     }
 
     fn has_mirror(self) -> bool {
-        matches!(self, Self::Postgres | Self::Mirrored)
+        match self {
+            Self::Recipe(recipe) => recipe.data != Data::Optional,
+            Self::Mirrored => true,
+            Self::Program => false,
+        }
     }
 
     /// The name of the new group.
@@ -99,9 +108,9 @@ impl Service {
             |key, label, about, default: &str| Question { key, label, about, default: default.to_owned() };
         let (servers, groups) =
             (names_of(written, SectionKind::Server), names_of(written, SectionKind::Group));
-        let numbered = (2..).map(|number| format!("{}{number}", self.word()));
-        let name =
-            std::iter::once(self.word().to_owned()).chain(numbered).find(|name| !groups.contains(name));
+        let usual = if let Self::Recipe(recipe) = self { recipe.group } else { self.word() };
+        let numbered = (2..).map(|number| format!("{usual}{number}"));
+        let name = std::iter::once(usual.to_owned()).chain(numbered).find(|name| !groups.contains(name));
         let mut all = Vec::new();
         if servers.is_empty() {
             all.extend([
@@ -136,14 +145,33 @@ impl Service {
         ]);
         let (unit, unit_about) =
             (msg!("systemd unit"), msg!("Installed on every server of the group, and not enabled."));
-        all.extend(match self {
-            Self::Web => Some(ask("unit", unit, unit_about, "nginx.service")),
-            Self::Mirrored => Some(ask("unit", unit, unit_about, "")),
-            Self::Program => {
-                Some(ask("command", msg!("Command"), msg!("A program that stays in the foreground."), ""))
+        let clients =
+            ask("clients", msg!("Clients"), msg!("The subnet of the clients, such as `10.1.0.0/24`."), "");
+        match self {
+            Self::Recipe(Recipe { runs: Runs::Unit(names), .. }) => {
+                let usual = names.iter().find(|name| !name.contains('*'));
+                all.push(ask("unit", unit, unit_about, usual.unwrap_or(&"")));
             }
-            Self::Postgres => None,
-        });
+            Self::Recipe(Recipe { runs: Runs::NfsServer, .. }) => all.push(clients),
+            Self::Recipe(Recipe { runs: Runs::Replicated, .. }) => {
+                let about =
+                    msg!("The directory of PostgreSQL's programs, such as `/usr/lib/postgresql/17/bin`.");
+                all.extend([clients, ask("bindir", msg!("Programs"), about, "")]);
+            }
+            Self::Mirrored => all.push(ask("unit", unit, unit_about, "")),
+            Self::Program => {
+                all.push(ask(
+                    "command",
+                    msg!("Command"),
+                    msg!("A program that stays in the foreground."),
+                    "",
+                ));
+            }
+        }
+        if let Self::Recipe(recipe) = self {
+            let usual = recipe.port.map(|port| port.to_string()).unwrap_or_default();
+            all.push(ask("port", msg!("Port"), msg!("The TCP port on which the service listens."), &usual));
+        }
         if self.has_mirror() {
             if servers.len() > 2 {
                 all.push(ask(
@@ -153,20 +181,14 @@ impl Service {
                     &servers[..2].join(", "),
                 ));
             }
-            let (data_about, mount_about, mount) = match self {
-                Self::Postgres => (
-                    msg!(
-                        "On the first server, an ext4 file system with the database. The second server's is overwritten."
-                    ),
-                    msg!("The data directory is `data` below it, made by `initdb`."),
-                    "/srv/postgresql",
+            let data_about = match self {
+                Self::Recipe(_) => msg!(
+                    "On the first server, an ext4 file system with the service's data. The second server's is overwritten."
                 ),
-                _ => (
-                    msg!("Empty on both servers. It gets a new file system."),
-                    msg!("Where the service keeps its data."),
-                    "",
-                ),
+                _ => msg!("Empty on both servers. It gets a new file system."),
             };
+            let mount =
+                if let Self::Recipe(Recipe { data: Data::Database(usual), .. }) = self { usual } else { "" };
             all.extend([
                 ask("data", msg!("Data partition"), data_about, ""),
                 ask(
@@ -175,7 +197,7 @@ impl Service {
                     msg!("At least 10 MB on both servers. It is overwritten."),
                     "",
                 ),
-                ask("mount", msg!("Mount point"), mount_about, mount),
+                ask("mount", msg!("Mount point"), msg!("Where the service keeps its data."), mount),
             ]);
         }
         all
@@ -204,8 +226,7 @@ impl Service {
     pub fn sections(self, written: &FormDocument<'_>, answers: &Answers) -> (String, bool) {
         let values = self.values(written, answers);
         let value = |key: &str| values.get(key).map_or("", String::as_str);
-        let own = |suffix: &str| quoted(&format!("{}-{suffix}", value("name")));
-        let (mut text, mut servers) = match names_of(written, SectionKind::Server) {
+        let (text, mut servers) = match names_of(written, SectionKind::Server) {
             none if none.is_empty() => cluster_sections(value("subnet"), value(MACHINES), value(WITNESS)),
             servers => (String::new(), servers),
         };
@@ -214,57 +235,31 @@ impl Service {
         } else if self.has_mirror() {
             servers.truncate(2);
         }
-        let servers: Vec<String> = servers.iter().map(|server| quoted(server)).collect();
-        text +=
-            &format!("\n[[group]]\nname = {}\nservers = [{}]\n", quoted(value("name")), servers.join(", "));
-        let resource = |suffix: &str, kind: &str, keys: &[(&str, &str)]| {
-            let keys: Vec<String> =
-                keys.iter().map(|(key, answer)| format!("{key} = {}\n", quoted(value(answer)))).collect();
-            format!("\n[[group.resource]]\nname = {}\ntype = \"{kind}\"\n{}", own(suffix), keys.concat())
+        let given = Values {
+            group: value("name").to_owned(),
+            servers,
+            address: value("address").to_owned(),
+            port: value("port").to_owned(),
+            unit: value("unit").to_owned(),
+            clients: value("clients").to_owned(),
+            bindir: value("bindir").to_owned(),
+            network: names_of(written, SectionKind::Network).pop().unwrap_or_else(|| "lan".to_owned()),
+            disk: self.has_mirror().then(|| Disk {
+                data: value("data").to_owned(),
+                metadata: value("metadata").to_owned(),
+                directory: value("mount").to_owned(),
+                is_prepared: self != Self::Mirrored,
+            }),
         };
-        text += &resource("ip", "floating_ip", &[("address", "address")]);
-        if self.has_mirror() {
-            text += &resource(
-                "disk",
-                "mirror_disk",
-                &[("data", "data"), ("metadata", "metadata"), ("mount", "mount")],
-            );
-        }
-        if self == Self::Postgres {
-            text += "initial_mkfs = false\n";
-        }
-        text += &match self {
-            Self::Web | Self::Mirrored => resource("service", "systemd", &[("unit", "unit")]),
+        let group = [given.group_section(), given.address_member(), given.disk_member()].concat();
+        let sections = match self {
+            Self::Recipe(recipe) => recipe.sections(&given),
+            Self::Mirrored => group + &given.member("service", "systemd", &[("unit", &given.unit)]),
             Self::Program => {
-                format!("{}wait = false\n", resource("service", "exec", &[("start", "command")]))
+                group + &given.member("service", "exec", &[("start", value("command"))]) + "wait = false\n"
             }
-            // The draft replaces the two paths with the scripts.
-            Self::Postgres => format!(
-                "{}user = \"postgres\"\nenvironment = {{ PGDATA = {} }}\n\
-                 start = \"scripts/start.sh\"\nstop = \"scripts/stop.sh\"\n",
-                resource("service", "exec", &[]),
-                quoted(&format!("{}/data", value("mount").trim_end_matches('/')))
-            ),
         };
-        let address = value("address").split('%').next().unwrap_or_default();
-        let url =
-            if address.contains(':') { format!("http://[{address}]/") } else { format!("http://{address}/") };
-        let check = match self {
-            // A server that refuses `/` is alive.
-            Self::Web => Some(format!("type = \"http\"\nurl = {}\nstatus = [\"200-499\"]", quoted(&url))),
-            Self::Postgres => {
-                Some("type = \"postgresql\"\naddress = \"/run/postgresql/.s.PGSQL.5432\"".to_owned())
-            }
-            Self::Mirrored | Self::Program => None,
-        };
-        if let Some(check) = check {
-            let (name, target) = (own("check"), own("service"));
-            text += &format!(
-                "\n[[monitor]]\nname = {name}\n{check}\ntarget = {target}\ntiming = \"while_active\"\n\
-                 interval = \"10s\"\ntimeout = \"10s\"\nretries = 2\nrecovery = {{ target = {target}, restarts = 1 }}\n"
-            );
-        }
-        (text, values.iter().all(|(key, value)| *key == WITNESS || !value.is_empty()))
+        (text + &sections, values.iter().all(|(key, value)| *key == WITNESS || !value.is_empty()))
     }
 
     /// The template's questions. `is_refused` marks the missing answers.
@@ -318,7 +313,7 @@ impl Service {
 pub fn chooser() -> Markup {
     html! {
         h2 { (t!("Add a service from a template")) }
-        ul.services { @for service in Service::ALL {
+        ul.services { @for service in Service::all() {
             li { button name="go" value={ "service " (service.word()) } { strong { (service.title()) } " " small { (service.about()) } } }
         } }
     }
@@ -354,6 +349,10 @@ mod tests {
         *,
     };
 
+    fn recipe(name: &str) -> Service {
+        Service::of(name).unwrap()
+    }
+
     /// Answers the questions that have no default, and presses the button. Also returns how many those were.
     fn applied(service: Service, text: &str, address: &str) -> (Draft, usize) {
         let answers = BTreeMap::from([
@@ -365,6 +364,9 @@ mod tests {
             ("data", "/dev/sdb2"),
             ("metadata", "/dev/sdb1"),
             ("mount", "/srv/store"),
+            ("port", "8080"),
+            ("clients", "10.1.0.0/24"),
+            ("bindir", "/usr/lib/postgresql/17/bin"),
         ]);
         let questions = service.questions(&FormDocument::read(text).unwrap());
         let open = questions.iter().filter(|question| question.default.is_empty() && question.key != WITNESS);
@@ -380,8 +382,12 @@ mod tests {
     fn every_template_makes_a_valid_configuration_from_few_answers() {
         let (first, _) = applied(Service::Program, "[cluster]\n", "10.1.0.90");
         for (service, asked, resources) in [
-            (Service::Web, 1, 2),
-            (Service::Postgres, 3, 3),
+            (recipe("nginx"), 1, 2),
+            (recipe("mariadb"), 3, 3),
+            (recipe("postgresql"), 4, 3),
+            (recipe("postgresql-replication"), 3, 3),
+            (recipe("nfs"), 5, 4),
+            (recipe("container"), 3, 2),
             (Service::Mirrored, 5, 3),
             (Service::Program, 2, 2),
         ] {
@@ -400,14 +406,14 @@ mod tests {
 
     #[test]
     fn a_missing_answer_adds_nothing_and_a_wrong_one_is_shown() {
-        let (draft, _) = applied(Service::Web, "[cluster]\n", " ");
-        assert_eq!((draft.text.as_str(), draft.service), ("[cluster]\n", Some(Service::Web)));
+        let (draft, _) = applied(recipe("nginx"), "[cluster]\n", " ");
+        assert_eq!((draft.text.as_str(), draft.service), ("[cluster]\n", Some(recipe("nginx"))));
         let text = applied(Service::Program, "[cluster]\n", "10.1.0.90").0.text;
         let preview = |address: &str| {
             let typed = [("address", address), ("data", "/dev/sdb2"), ("metadata", "/dev/sdb1")];
             let answers: Answers =
-                typed.map(|(key, value)| (Service::Postgres.control(key), value.to_owned())).into();
-            Service::Postgres.preview(&text, &FormDocument::read(&text).unwrap(), &answers).into_string()
+                typed.map(|(key, value)| (recipe("mariadb").control(key), value.to_owned())).into();
+            recipe("mariadb").preview(&text, &FormDocument::read(&text).unwrap(), &answers).into_string()
         };
         assert!(!preview("10.1.0.91").contains('✖'), "{}", preview("10.1.0.91"));
         let wrong = preview("<b>\"\n[[server]]");

@@ -138,7 +138,9 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     cluster.prepare_servers("install -d -o mysql -g mysql /var/lib/mysql")?;
     cluster.prepare(cluster.machine("kiki"), DATABASE)?;
     cluster.prepare(cluster.machine("kiki"), &page.block("## MariaDB", "sh"))?;
+    // The plans choose the monitors.
     let mut groups = page.block("## MariaDB", "toml");
+    groups.truncate(groups.find("[[monitor]]").unwrap_or(groups.len()));
     if cluster.layout.shared_mount().is_some() {
         let resources = groups
             .split("[[group.resource]]")
