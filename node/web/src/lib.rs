@@ -347,7 +347,9 @@ impl Web {
                 ["plan"] => actions::plan(&seen, &fields).await?,
                 ["config"] => config::page(&seen).await?,
                 ["history"] => history::page(&seen, &fields).await?,
-                ["config", "build"] => builder::push::begin(&seen, &fields).await?,
+                ["config", "build"] => {
+                    builder::push::begin_with(&seen, fields.get("resource").map(String::as_str)).await?
+                }
                 ["whatif"] => whatif::page(&seen, &fields).await?,
                 _ => {
                     return Err(AppError::Coded {

@@ -25,15 +25,19 @@ use crate::{
     Web, forecast,
     language::{self, t},
     page::{Badge, Page, PageContext, Part, document, failure},
-    requests::Fields,
 };
 
 const PAGE_PATH: &str = "/config/build";
 
-/// Starts from the active configuration. With `?resource=NAME`, it edits only that resource.
-pub async fn begin(seen: &PageContext<'_>, fields: &Fields) -> Result<Page, AppError> {
+/// Starts from the active configuration.
+pub async fn begin(seen: &PageContext<'_>) -> Result<Page, AppError> {
+    begin_with(seen, None).await
+}
+
+/// Like [`begin`], but edits only `resource` if that is given.
+pub(crate) async fn begin_with(seen: &PageContext<'_>, resource: Option<&str>) -> Result<Page, AppError> {
     let mut draft = Draft::new(seen.app.config_show(seen.by).await?.text, String::new());
-    if let Some(name) = fields.get("resource") {
+    if let Some(name) = resource {
         draft.edit_only(name);
     }
     Ok(page(seen, draft, html! {}).await)
