@@ -1,14 +1,20 @@
 //! Types the commands of a page of the manual on fresh machines with systemd, which share this host's packages
 //! (`tests/systemd/host-root.sh`).
 
+mod drive;
+pub mod page;
+
 use std::{
     cell::RefCell,
     fs,
     path::{Path, PathBuf},
     process::Command,
     thread,
+    time::{Duration, Instant},
 };
 
+pub use self::page::Page;
+use self::{drive::Drive, page::Step};
 use crate::{
     hosts::program,
     network::{Lab, Machine},
@@ -55,6 +61,14 @@ pub struct Provided {
     pub outside: PathBuf,
 }
 
+#[derive(Debug)]
+struct AttachedDrive {
+    machine: &'static str,
+    inside: String,
+    bytes: u64,
+    drive: Drive,
+}
+
 pub const THREE_SERVERS: [Host; 3] = [
     Host { name: "kiki", public: 85, interconnect: Some(1) },
     Host { name: "lala", public: 86, interconnect: Some(2) },
@@ -67,69 +81,6 @@ pub const PAIR_AND_WITNESS: [Host; 3] = [
     Host { name: "ruru", public: 10, interconnect: None },
 ];
 
-/// A page of the manual.
-#[derive(Clone, Debug)]
-pub struct Page {
-    text: String,
-}
-
-/// Shell commands, and the machines that they run on.
-#[derive(Debug, PartialEq, Eq)]
-struct Step<'a> {
-    on: Vec<&'a str>,
-    lines: Vec<&'a str>,
-}
-
-impl Page {
-    /// Reads a file of `docs/`. Panics if it is missing.
-    #[must_use]
-    pub fn read(name: &str) -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(name);
-        Self { text: fs::read_to_string(path).unwrap_or_else(|error| panic!("{name}: {error}")) }
-    }
-
-    /// Panics if the page does not have `from`.
-    #[must_use]
-    pub fn replace(self, from: &str, to: &str) -> Self {
-        assert!(self.text.contains(from), "the page has no {from:?}");
-        Self { text: self.text.replace(from, to) }
-    }
-
-    /// The first code block in a language, in the section whose heading starts with `heading`. Panics without one.
-    #[must_use]
-    pub fn block(&self, heading: &str, language: &str) -> String {
-        let first = self.blocks(heading, language).into_iter().next();
-        first.unwrap_or_else(|| panic!("there is no {language} block below {heading}")).to_owned()
-    }
-
-    fn blocks(&self, heading: &str, language: &str) -> Vec<&str> {
-        let (_, rest) = self.text.split_once(heading).unwrap_or_else(|| panic!("the page has no {heading}"));
-        let section = rest.split_once("\n## ").map_or(rest, |(section, _)| section);
-        let fenced = section.split("```").skip(1).step_by(2);
-        fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
-    }
-
-    /// A comment that consists of `machines` starts a step.
-    fn steps(&self, heading: &str, machines: &[&str]) -> Vec<Step<'_>> {
-        let mut steps: Vec<Step<'_>> = Vec::new();
-        for block in self.blocks(heading, "sh") {
-            let before = steps.len();
-            for line in block.lines() {
-                let names = line.strip_prefix("# ").map(|names| names.split(", ").collect::<Vec<_>>());
-                match names.filter(|names| names.iter().all(|name| machines.contains(name))) {
-                    Some(on) => steps.push(Step { on, lines: Vec::new() }),
-                    None => match steps[before..].last_mut() {
-                        Some(step) => step.lines.push(line),
-                        None => panic!("a block must first name its machines: {line}"),
-                    },
-                }
-            }
-        }
-        assert!(!steps.is_empty(), "there are no commands below {heading}");
-        steps
-    }
-}
-
 /// The machines of a page on two switches, and a client at 10.1.0.1.
 #[derive(Debug)]
 pub struct Site {
@@ -137,6 +88,7 @@ pub struct Site {
     machines: Vec<(Host, Option<SystemdContainer>)>,
     client: Machine,
     provided: Vec<Provided>,
+    drives: Vec<AttachedDrive>,
     /// Everything that typed commands have printed.
     printed: RefCell<String>,
     dir: tempfile::TempDir,
@@ -182,7 +134,39 @@ impl Site {
             });
             booted.collect::<Result<Vec<_>, String>>()
         })?;
-        Ok(Self { machines, client, provided, printed: RefCell::default(), dir })
+        Ok(Self { machines, client, provided, drives: Vec::new(), printed: RefCell::default(), dir })
+    }
+
+    /// Like `boot`. Each machine with an interconnect can mirror, and has blank `drives` such as `dev/sdb`.
+    pub fn boot_with_drives(
+        hosts: &[Host],
+        copied: &[&str],
+        drives: &[&str],
+        bytes: u64,
+    ) -> Result<Self, String> {
+        const DEVICES: [&str; 2] = ["dev/fuse", "dev/loop-control"];
+        if let Some(why) = Lab::impossible() {
+            return Err(why);
+        }
+        if let Some(missing) = DEVICES.iter().find(|name| !Path::new("/").join(name).exists()) {
+            return Err(format!("/{missing} is missing"));
+        }
+        let (mut provided, mut attached) = (Vec::new(), Vec::new());
+        for machine in hosts.iter().filter(|host| host.interconnect.is_some()).map(|host| host.name) {
+            let mut provide =
+                |inside: &str, outside| provided.push(Provided { machine, inside: inside.into(), outside });
+            for name in DEVICES {
+                provide(name, Path::new("/").join(name));
+            }
+            for name in drives {
+                let drive = Drive::new(bytes).map_err(|error| format!("there is no loop device: {error}"))?;
+                provide(name, drive.device.clone());
+                attached.push(AttachedDrive { machine, inside: (*name).to_owned(), bytes, drive });
+            }
+        }
+        let mut site = Self::boot_with(hosts, copied, provided)?;
+        site.drives = attached;
+        Ok(site)
     }
 
     /// Provides a file from the machine's next boot on.
@@ -218,9 +202,32 @@ impl Site {
 
     /// Like `type_section`, but prints nothing. The error has the failed commands, their output and the logs.
     pub fn try_section(&self, page: &Page, heading: &str) -> Result<String, String> {
-        let names: Vec<&str> = self.machines.iter().map(|(host, _)| host.name).chain([CLIENT]).collect();
+        self.try_steps(page.steps(heading, &self.names()))
+    }
+
+    /// Like `type_section`, for one of the section's shell blocks, counted from 0.
+    pub fn type_block(&self, page: &Page, heading: &str, index: usize) -> String {
+        self.type_steps(page.take(heading, "sh", index).steps(&self.names()))
+    }
+
+    /// Like `type_block`, for a block that does not name its machines.
+    pub fn type_block_on(&self, machine: &str, page: &Page, heading: &str, index: usize) -> String {
+        self.type_steps(vec![Step { on: vec![machine], lines: page.take(heading, "sh", index).lines }])
+    }
+
+    fn type_steps(&self, steps: Vec<Step<'_>>) -> String {
+        let printed = self.try_steps(steps).unwrap_or_else(|error| panic!("{error}"));
+        println!("{printed}");
+        printed
+    }
+
+    fn names(&self) -> Vec<&str> {
+        self.machines.iter().map(|(host, _)| host.name).chain([CLIENT]).collect()
+    }
+
+    fn try_steps(&self, steps: Vec<Step<'_>>) -> Result<String, String> {
         let before = self.printed.borrow().len();
-        for step in page.steps(heading, &names) {
+        for step in steps {
             // The packages are installed already, and there is no network.
             let lines = step.lines.iter().filter(|line| !line.starts_with("apt-get install"));
             let lines: String = lines.map(|line| self.with_token(line) + "\n").collect();
@@ -252,6 +259,35 @@ impl Site {
         let at = self.position(name);
         let booted = boot(self.dir.path(), &self.client, self.machines[at].0, &self.provided);
         self.machines[at].1 = Some(booted.unwrap_or_else(|why| panic!("{name}: {why}")));
+    }
+
+    /// Waits until a machine that was told to reboot has shut down, and boots it again.
+    pub fn finish_reboot(&mut self, name: &str) {
+        let (init, began) = (format!("/proc/{}", self.on(name).first()), Instant::now());
+        while Path::new(&init).exists() {
+            assert!(
+                began.elapsed().as_secs() < STEP_SECONDS.into(),
+                "{name} does not shut down\n{}",
+                self.logs()
+            );
+            thread::sleep(Duration::from_millis(100));
+        }
+        self.power_off(name);
+        self.power_on(name);
+    }
+
+    /// Boots a new machine with blank drives in the place of one that is off.
+    pub fn power_on_replacement(&mut self, name: &str) {
+        assert!(self.machines[self.position(name)].1.is_none(), "{name} is on");
+        fs::remove_dir_all(self.dir.path().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"));
+        for attached in self.drives.iter_mut().filter(|attached| attached.machine == name) {
+            attached.drive = Drive::new(attached.bytes).unwrap_or_else(|error| panic!("{name}: {error}"));
+            let is_it = |file: &&mut Provided| file.machine == name && file.inside == attached.inside;
+            for file in self.provided.iter_mut().filter(is_it) {
+                file.outside.clone_from(&attached.drive.device);
+            }
+        }
+        self.power_on(name);
     }
 
     fn position(&self, name: &str) -> usize {
@@ -321,17 +357,5 @@ mod tests {
         assert!(!passes(&format!("WARNING: lala is down; {jitter}"), 1));
         assert!(!passes(&format!("WARNING: {jitter}; lala is down"), 1));
         assert!(!passes("CRITICAL: front is offline", 2));
-    }
-
-    #[test]
-    fn only_shell_blocks_of_the_section_are_steps_and_only_names_of_machines_start_one() {
-        let text = "## 1. One\n```sh\n# kiki, lala\na\n# a comment\n# lala\nb\n```\n```shell\nc\n```\n\
-                    ## 2. Two\n```sh\n# kiki\nd\n```\n";
-        let page = Page { text: text.to_owned() };
-        let expected = [
-            Step { on: vec!["kiki", "lala"], lines: vec!["a", "# a comment"] },
-            Step { on: vec!["lala"], lines: vec!["b"] },
-        ];
-        assert_eq!(page.steps("## 1. ", &["kiki", "lala"]), expected);
     }
 }

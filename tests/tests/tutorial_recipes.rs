@@ -1,8 +1,6 @@
 //! `tasuki group add` takes over real services, on two servers and a witness with systemd (`docs/services/recipes.md`).
 
 use std::{
-    fs,
-    path::Path,
     process::Command,
     sync::{
         Mutex,
@@ -14,44 +12,27 @@ use std::{
 use serde_json::{Value, json};
 use tasuki_tests::{
     systemd_container::SystemdContainer,
-    tutorial::{PAIR_AND_WITNESS, Page, Provided, Site},
+    tutorial::{PAIR_AND_WITNESS, Page, Site},
 };
 
 const PAIR: [&str; 2] = ["kiki", "lala"];
 const DRIVE_BYTES: u64 = 256 << 20;
 
-/// A formed cluster without groups. Each server has a blank `/dev/sdb`, which is a file.
+/// A formed cluster without groups. Each server has a blank `/dev/sdb`.
 struct Shop {
     site: Site,
-    _drives: tempfile::TempDir,
 }
 
 impl Shop {
     /// `None` after reporting a skip. `copied` are the paths that the service's package has outside `/usr`.
     fn open(copied: &[&str]) -> Option<Self> {
-        let drives = tempfile::tempdir().unwrap();
-        let mut provided = Vec::new();
-        for machine in PAIR {
-            let drive = drives.path().join(machine);
-            fs::File::create(&drive).unwrap().set_len(DRIVE_BYTES).unwrap();
-            let devices = ["dev/fuse", "dev/loop-control"].map(|name| (name, Path::new("/").join(name)));
-            let files = devices.into_iter().chain([("dev/sdb", drive)]);
-            provided.extend(files.map(|(inside, outside)| Provided {
-                machine,
-                inside: inside.to_owned(),
-                outside,
-            }));
-        }
-        let site = match provided.iter().find(|file| !file.outside.exists()) {
-            Some(missing) => Err(format!("{} is missing", missing.outside.display())),
-            None => Site::boot_with(&PAIR_AND_WITNESS, copied, provided),
-        };
+        let site = Site::boot_with_drives(&PAIR_AND_WITNESS, copied, &["dev/sdb"], DRIVE_BYTES);
         let site = site.inspect_err(|why| println!("skipped, because {why}")).ok()?;
         let sample = site.on("kiki").sh("cat /usr/share/doc/tasuki/examples/proxy.toml").unwrap();
         site.on("kiki")
             .write("/etc/tasuki/cluster.toml", sample.split_once("# Runs on every server").unwrap().0);
         site.type_section(&Page::read("tutorials/proxy.md").replace("curl --fail", "true"), "## 3. ");
-        Some(Self { site, _drives: drives })
+        Some(Self { site })
     }
 
     fn kiki(&self) -> &SystemdContainer {
