@@ -34,10 +34,10 @@ show() {
 fail() {
     trap - ERR
     printf 'NOT AS PROMISED: %s\n' "$*" >&2
-    for server in kiki lala; do docker exec "tasuki-$server" tasuki group status oracle-failover >&2 || true; done
+    for server in kiki lala; do docker exec "tasuki-$server" tasuki group status db >&2 || true; done
     docker exec tasuki-lala tasuki history -n 60 >&2 || true
-    docker exec tasuki-lala tasuki mirror detail oracle-md >&2 || true
-    docker exec tasuki-lala tasuki mirror verify oracle-md >&2 || true
+    docker exec tasuki-lala tasuki mirror detail db-disk >&2 || true
+    docker exec tasuki-lala tasuki mirror verify db-disk >&2 || true
     lab compose logs --no-color --tail 60 client pgbench kiki lala >&2
     exit 1
 }
@@ -61,14 +61,14 @@ heard() { docker logs tasuki-client 2>&1; }
 outages() { heard | grep -c 'back after' || true; }
 one_more_than() { [ "$(outages)" -gt "$1" ]; }
 back_on() { heard | grep 'back after' | tail -n "+$(($1 + 1))" | grep "now on $2;" >/dev/null; }
-runs_on() { docker exec "tasuki-$1" tasuki group status oracle-failover | grep -E "^oracle-failover +Online +$2 " >/dev/null; }
+runs_on() { docker exec "tasuki-$1" tasuki group status db | grep -E "^db +Online +$2 " >/dev/null; }
 up() { docker exec "tasuki-$1" tasuki cluster status | grep -E "^$2 +up " >/dev/null; }
 in_step() {
     local disks
     disks="$(docker exec "tasuki-$1" tasuki mirror status --json | grep -Eo '"disk": *"[a-z_]*"' | sed 's/.*"\([a-z_]*\)"$/\1/' | sort | uniq -c)"
     [ "$(echo $disks)" = "2 up_to_date" ]
 }
-stranded() { docker exec "tasuki-$1" tasuki cluster status | grep 'no other server could take oracle-failover' >/dev/null; }
+stranded() { docker exec "tasuki-$1" tasuki cluster status | grep 'no other server could take db' >/dev/null; }
 # The longest that one answer took, from this line of the client's on, in the same connection.
 longest() { heard | tail -n "+$1" | sed -n 's/.*an answer took \([0-9.]*\) s.*/\1/p' | sort -n | tail -n 1; }
 written() { heard | sed -n 's/.* \([0-9][0-9]*\) rows.*/\1/p' | tail -n 1; }
@@ -87,7 +87,7 @@ row() {
 move() {
     local to="$1" tries
     for tries in 1 2 3; do
-        if show lab on lala tasuki group move oracle-failover --to "$to"; then return; fi
+        if show lab on lala tasuki group move db --to "$to"; then return; fi
         echo "asked again, because it did not come to it ($tries of 3)"
         await 120 "both servers" up lala kiki
         await 120 "the copies to be in step" in_step lala
@@ -120,7 +120,7 @@ show lab on kiki tasuki mirror status
 
 say "What would follow if kiki were lost, and why the database is where it is"
 show lab on lala tasuki plan --server-down kiki
-show lab on lala tasuki explain oracle-failover
+show lab on lala tasuki explain db
 
 say "kiki's power fails"
 before="$(outages)"
@@ -191,11 +191,11 @@ before="$(outages)"
 cable="$(docker exec tasuki-kiki ip -o route get 172.30.85.1 | sed 's/.* dev \([^ ]*\).*/\1/')"
 show docker exec tasuki-kiki ip neighbour replace 172.30.85.1 lladdr 02:00:00:00:00:99 nud permanent dev "$cable"
 await 120 "the database on lala" back_on "$before" lala
-docker exec tasuki-lala tasuki explain oracle-failover | grep 'ping_to_gw' || fail "it moved for another reason"
+docker exec tasuki-lala tasuki explain db | grep 'ping_to_gw' || fail "it moved for another reason"
 outage "the router is lost to the active server"
 show docker exec tasuki-kiki ip neighbour delete 172.30.85.1 dev "$cable"
 
-say "PostgreSQL dies on lala: the watch on it ends, and oracle-watch has it started again, there"
+say "PostgreSQL dies on lala: the watch on it ends, and db-watch has it started again, there"
 before="$(outages)"
 printf '\n$ docker exec tasuki-lala pkill -KILL -u postgres postgres\n'
 await 60 "processes to kill" docker exec tasuki-lala pkill -KILL -u postgres postgres
@@ -238,7 +238,7 @@ if command -v grpcurl >/dev/null; then
     echo "   $described services described; what the watch showed of the move:"
     grep -E '"(author|what)":' "$outside/watched" | sed 's/^ */   /'
     grep '"author": "operator mei"' "$outside/watched" >/dev/null || fail "the watch does not show who asked"
-    grep '"what": "lala owns oracle-failover' "$outside/watched" >/dev/null || fail "the watch does not show the move"
+    grep '"what": "lala owns db' "$outside/watched" >/dev/null || fail "the watch does not show the move"
     rm -rf "$outside"
     await 120 "the database on lala" back_on "$before" lala
     runs_on lala lala || fail "the group did not move"

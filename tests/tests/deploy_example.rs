@@ -6,7 +6,6 @@ use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::Command,
-    sync::LazyLock,
     time::Duration,
 };
 
@@ -14,13 +13,10 @@ use tasuki_tests::{
     hosts::program,
     network::Machine,
     systemd_container::{SystemdContainer, debian},
+    tutorial::Page,
 };
 
-static PAGE: LazyLock<String> = LazyLock::new(|| {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let read = |page: &str| fs::read_to_string(docs.join(page)).unwrap();
-    read("tutorials/postgres-mirror.md") + &read("operate/postgres-mirror.md")
-});
+const TUTORIAL: &str = "tutorials/postgres-mirror.md";
 
 /// The packages that the page installs. They are preinstalled because there is no network.
 const PACKAGES: [&str; 3] = ["postgresql", "e2fsprogs", "ca-certificates"];
@@ -39,13 +35,10 @@ struct Typed {
     lines: String,
 }
 
-/// The commands of a section, by its heading's first words.
-fn section(heading: &str) -> Vec<Typed> {
-    let (_, rest) = PAGE.split_once(heading).unwrap_or_else(|| panic!("the page has no {heading}"));
-    let rest = rest.split("\n## ").next().unwrap();
-    let blocks = rest.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap());
+/// The commands of the first `count` shell blocks of a section.
+fn commands(page: &Page, heading: &str, count: usize) -> Vec<Typed> {
     let mut all: Vec<Typed> = Vec::new();
-    for block in blocks {
+    for block in (0..count).map(|index| page.nth_block(heading, "sh", index)) {
         for line in block.lines() {
             match line.strip_prefix("# ") {
                 Some(names) => {
@@ -59,13 +52,14 @@ fn section(heading: &str) -> Vec<Typed> {
             }
         }
     }
-    assert!(!all.is_empty(), "no commands below {heading}");
     all
 }
 
 /// A firewall that admits only the ports in the page's table.
 fn firewall(of: &str) -> String {
-    let (_, table) = PAGE.split_once("| from | to | ports |\n|---|---|---|\n").unwrap();
+    let text =
+        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(TUTORIAL)).unwrap();
+    let (_, table) = text.split_once("| from | to | ports |\n|---|---|---|\n").unwrap();
     let mut rules = String::new();
     for row in table.lines().take_while(|line| line.starts_with('|')) {
         let cells: Vec<&str> = row.trim_matches('|').split('|').map(str::trim).collect();
@@ -139,12 +133,14 @@ struct Testbed {
     machines: Vec<Option<SystemdContainer>>,
     router: Machine,
     root: PathBuf,
+    /// The line that the page expects of `tasuki cluster status` in the end.
+    final_status: String,
     _disks: Vec<Partition>,
     _dir: tempfile::TempDir,
 }
 
 impl Testbed {
-    fn set() -> Result<Self, String> {
+    fn set(page: &Page) -> Result<Self, String> {
         for (tool, there) in [("dpkg-deb", "--version"), ("nft", "-v"), ("ip", "-V"), ("losetup", "-V")] {
             Command::new(tool).arg(there).output().map_err(|_| format!("there is no {tool}"))?;
         }
@@ -187,7 +183,8 @@ impl Testbed {
             machine.on_network("nft -f -", &firewall(name));
             machines.push(Some(machine));
         }
-        Ok(Self { machines, router, root, _disks: disks, _dir: dir })
+        let final_status = page.block("## 3. ", "text").trim_end().to_owned();
+        Ok(Self { machines, router, root, final_status, _disks: disks, _dir: dir })
     }
 
     fn on(&self, name: &str) -> &SystemdContainer {
@@ -218,7 +215,7 @@ impl Testbed {
         if asked.status.success() { Ok(text(&asked.stdout)) } else { Err(text(&asked.stderr)) }
     }
 
-    /// Runs the operations chapter of the guide that the example comes from, and ends in the initial state.
+    /// Runs the operations chapter of CLUSTERPRO's guide, and ends in the initial state.
     fn operated_as_ever(&self) {
         let typed = |line: &str| {
             let output = self.on("kiki").sh(&format!("PATH=$PATH:/usr/lib/tasuki/faces\n{line}"));
@@ -230,38 +227,38 @@ impl Testbed {
                 |line: &str| line.replace('.', "").split_whitespace().collect::<Vec<_>>().join(" ");
             typed(line).lines().any(|line| normalize(line).starts_with(wanted))
         };
-        let here = || prints("clpstat", "current : kiki") && prints("clpstat", "oracle-failover : Online");
+        let here = || prints("clpstat", "current : kiki") && prints("clpstat", "db : Online");
         let until = |what: &str, is: &dyn Fn() -> bool| self.on("kiki").within(LIMIT, what, is);
         for wanted in [
-            "Cluster : oracle-clp",
+            "Cluster : shop",
             "*kiki : Online",
             "lala : Online",
             "lanhb1 : Normal LAN Heartbeat",
-            "oracle-failover : Online",
-            "oracle-fip : Online",
-            "oracle-md : Online",
-            "oracle-start : Online",
-            "oracle-monitor : Online",
+            "db : Online",
+            "db-ip : Online",
+            "db-disk : Online",
+            "db-postgres : Online",
+            "db-check : Online",
             "mdw1 : Normal",
             "mdnw1 : Normal",
-            "oracle-watch : Normal",
+            "db-watch : Normal",
             "ping_to_gw : Normal",
         ] {
             until(wanted, &|| prints("clpstat", wanted));
         }
         println!("{}", ["-s", "-g", "-m", "-n", "-i"].map(|what| typed(&format!("clpstat {what}"))).concat());
-        typed("clpgrp -m oracle-failover");
-        assert_eq!(typed("clpgrp -n oracle-failover").trim(), "lala");
-        typed("clpgrp -m oracle-failover -a kiki");
-        typed("clpgrp -t oracle-failover");
-        assert!(prints("clpstat", "oracle-failover : Offline"));
-        typed("clpgrp -s oracle-failover");
+        typed("clpgrp -m db");
+        assert_eq!(typed("clpgrp -n db").trim(), "lala");
+        typed("clpgrp -m db -a kiki");
+        typed("clpgrp -t db");
+        assert!(prints("clpstat", "db : Offline"));
+        typed("clpgrp -s db");
         until("the group is where it was", &here);
         typed("clpcl --suspend");
         assert!(prints("clpstat", "*kiki : Suspend"));
         typed("clpcl --resume");
         typed("clpcl -t -a");
-        assert!(prints("clpstat", "oracle-failover : Offline") && prints("clpstat", "lala : Offline"));
+        assert!(prints("clpstat", "db : Offline") && prints("clpstat", "lala : Offline"));
         typed("clpcl -s -a");
         until("all is where it was", &here);
         self.on("kiki").within(LIMIT, "either could have it", || self.is_whole("kiki"));
@@ -269,25 +266,25 @@ impl Testbed {
 
     /// Whether the status matches the page's final state.
     fn is_whole(&self, on: &str) -> bool {
-        let wanted = PAGE.lines().find(|line| line.starts_with("Can the cluster lose one more server?"));
         let status = self.on(on).sh("tasuki cluster status");
-        status.is_ok_and(|status| status.lines().any(|line| Some(line.trim_end()) == wanted))
+        status.is_ok_and(|status| status.lines().any(|line| line.trim_end() == self.final_status))
     }
 }
 
 #[test]
 fn following_the_page_gives_a_database_that_outlives_its_server() {
-    let mut stage = match Testbed::set() {
+    let page = Page::read(TUTORIAL);
+    let mut stage = match Testbed::set(&page) {
         Ok(stage) => stage,
         Err(why) => {
             println!("skipped, because {why}");
             return;
         }
     };
-    for typed in section("## 1. ") {
+    for typed in commands(&page, "## 1. ", 2) {
         stage.typed(&typed, "y\n");
     }
-    for typed in section("## 2. ") {
+    for typed in commands(&page, "## 2. ", 1) {
         // Omit the serial line, as the page's file suggests, and allow for a busy host.
         let mut typed = typed;
         let own = r#"sed -i -e '/^\[\[heartbeat\]\]/{N;/"com"/{N;d}}' -e 's/^detect = .*/detect = "5s"/' /etc/tasuki/cluster.toml"#;
@@ -296,7 +293,7 @@ fn following_the_page_gives_a_database_that_outlives_its_server() {
         stage.typed(&typed, "");
     }
     let mut printed = String::new();
-    for mut typed in section("## 3. ") {
+    for mut typed in commands(&page, "## 3. ", 1) {
         if let Some((before, _)) = typed.lines.split_once("tasuki1.…") {
             // The printed command, which matches the page except for the secret.
             let command = before.lines().last().unwrap().to_owned();
@@ -309,7 +306,7 @@ fn following_the_page_gives_a_database_that_outlives_its_server() {
     stage.on("kiki").within(LIMIT, "the cluster is whole", || stage.is_whole("kiki"));
 
     let mut client = String::new();
-    for typed in section("## 4. ") {
+    for typed in commands(&page, "## 4. ", 1) {
         match typed.on[..] {
             ["a client"] => client = typed.lines,
             _ => drop(stage.typed(&typed, "secret\nsecret\n")),
@@ -320,24 +317,24 @@ fn following_the_page_gives_a_database_that_outlives_its_server() {
 
     // A minor upgrade, which leaves the group on lala. Then a major one, simulated with the installed
     // version.
-    for mut typed in section("## Upgrade PostgreSQL") {
-        typed.lines = typed.lines.replace("/postgresql/17/", "/postgresql/15/");
+    let operations = Page::read("operate/postgres-mirror.md").replace("/postgresql/18/", "/postgresql/15/");
+    for typed in commands(&operations, "## Upgrade PostgreSQL", 2) {
         stage.typed(&typed, "");
     }
     let is_served =
         |stage: &Testbed| stage.asks(&client, "SELECT number FROM orders").is_ok_and(|number| number == "7");
     stage.on("kiki").within(LIMIT, "a database that was stopped is started again", || is_served(&stage));
     stage.on("kiki").within(LIMIT, "either could have it", || stage.is_whole("kiki"));
-    let has_it = |name: &&str| stage.on(name).is("mountpoint -q /oracle");
+    let has_it = |name: &&str| stage.on(name).is("mountpoint -q /database");
     let [on, other] = if has_it(&"lala") { ["lala", "kiki"] } else { ["kiki", "lala"] };
     assert!(has_it(&on) && !has_it(&other));
 
     // A full disk is reported, and nothing moves.
     stage
         .on(on)
-        .sh("fallocate -l $(($(df -m --output=avail /oracle | tail -n 1) * 9 / 10))M /oracle/dump")
+        .sh("fallocate -l $(($(df -m --output=avail /database | tail -n 1) * 9 / 10))M /database/dump")
         .unwrap();
-    let warned = || stage.on(on).is("tasuki check | grep '^WARNING: monitor oracle-space is Error'");
+    let warned = || stage.on(on).is("tasuki check | grep '^WARNING: monitor db-space is Error'");
     stage.on(on).within(LIMIT, "there is a warning", warned);
     assert!(has_it(&on) && is_served(&stage));
 

@@ -49,7 +49,7 @@ fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// The worked example as the lab runs it.
+/// The tutorial's sample as the lab runs it.
 fn in_the_lab() -> String {
     let made = Command::new("sed")
         .arg("-f")
@@ -62,7 +62,7 @@ fn in_the_lab() -> String {
 }
 
 #[test]
-fn the_worked_example_and_the_lab_pass_the_check() {
+fn the_sample_and_the_lab_pass_the_check() {
     check(&deploy().join("samples/postgres-mirror.toml"));
     let dir = tempfile::tempdir().unwrap();
     let lab = dir.path().join("lab.toml");
@@ -71,7 +71,7 @@ fn the_worked_example_and_the_lab_pass_the_check() {
 }
 
 #[test]
-fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_else() {
+fn the_lab_runs_the_sample_with_other_addresses_and_paths_and_nothing_else() {
     let sample = text(&deploy().join("samples/postgres-mirror.toml"));
     let lab = in_the_lab();
     let only_in = |text: &str, other: &str| -> Vec<String> {
@@ -85,7 +85,7 @@ fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_el
     // Addresses, the areas of the disk, the serial port, which containers do not have, and metrics.
     let (here, there) = (only_in(&sample, &lab), only_in(&lab, &sample));
     all(&here, &["10.1.0.", "192.168.0.", "\"/dev/sdb", "\"com\"", "\"/dev/ttyS0\""]);
-    all(&there, &["172.30.85.", "172.30.86.", "/mirror/oracle.", "size = ", "[metrics]"]);
+    all(&there, &["172.30.85.", "172.30.86.", "/mirror/db.", "size = ", "[metrics]"]);
     assert_eq!((here.len(), there.len()), (11, 11), "{here:#?} {there:#?}");
     for address in ["10.1.0.", "192.168.0.", "/dev/sdb", "/dev/ttyS"] {
         assert!(!lab.contains(address), "{address} is left in the lab:\n{lab}");
@@ -93,7 +93,7 @@ fn the_lab_runs_the_worked_example_with_other_addresses_and_paths_and_nothing_el
 }
 
 #[test]
-fn the_worked_example_uses_the_shipped_file() {
+fn the_tutorial_quotes_the_sample() {
     let document = text(&deploy().join("../docs/tutorials/postgres-mirror.md"));
     let (_, documented) = document.split_once("```toml\n").unwrap();
     let (documented, _) = documented.split_once("```").unwrap();

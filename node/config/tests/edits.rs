@@ -359,8 +359,7 @@ fn a_mirrored_disk_is_deleted_with_its_automatic_monitors() {
         parse(include_str!("../../../deploy/samples/postgres-mirror.toml"), "sample").unwrap().config;
     let disk = [("type", "mirror_disk"), ("data", "/dev/sdc2"), ("metadata", "/dev/sdc1")];
     let with_disk =
-        tasuki_config::edit_member_add(&config, "oracle-failover", "spare", &owned_pairs(&disk), "test")
-            .unwrap();
+        tasuki_config::edit_member_add(&config, "db", "spare", &owned_pairs(&disk), "test").unwrap();
     assert_eq!(with_disk.monitors.len(), config.monitors.len() + 2);
     assert_eq!(edit_delete(&with_disk, Kind::Resource, "spare").unwrap(), config);
 }

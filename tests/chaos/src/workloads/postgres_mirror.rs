@@ -27,12 +27,12 @@ pub const WORKLOAD: Workload = Workload {
 fn describe(layout: &mut Layout, _: &Features<'_>) {
     let pg_ctl = |verb: &str| {
         format!(
-            "cd /; runuser -u postgres -- {BIN}/pg_ctl -D /oracle/data -l /oracle/data/startup.log {verb}"
+            "cd /; runuser -u postgres -- {BIN}/pg_ctl -D /database/data -l /database/data/startup.log {verb}"
         )
     };
-    layout.disk = Some(DiskUse::Mirror { name: "oracle-md".to_owned(), mount: "/oracle".to_owned() });
+    layout.disk = Some(DiskUse::Mirror { name: "db-disk".to_owned(), mount: "/database".to_owned() });
     layout.services.push(Service {
-        monitor: Some("oracle-watch".to_owned()),
+        monitor: Some("db-watch".to_owned()),
         // Three checks of 10 s, 5 s apart, and then the monitor's start delay and interval.
         notices_hang: Some(80_000),
         check_interval: Some(5_000),
@@ -41,13 +41,13 @@ fn describe(layout: &mut Layout, _: &Features<'_>) {
         restart_by_hand: Some(pg_ctl("restart")),
         reload_by_hand: Some(pg_ctl("reload")),
         log: RunLog::new(
-            "ls -tr /var/log/postgresql/oracle-*.log | xargs cat",
+            "ls -tr /var/log/postgresql/db-*.log | xargs cat",
             "ready to accept connections",
             POSTGRES_STOPS,
         ),
-        ..Service::new("oracle-failover", &PAIR, ADDRESS, Protocol::Postgres)
+        ..Service::new("db", &PAIR, ADDRESS, Protocol::Postgres)
             .with(Part::Process(format!("{BIN}/postgres -D ")))
-            .with(Part::Mount("/oracle".to_owned()))
+            .with(Part::Mount("/database".to_owned()))
     });
 }
 
