@@ -213,7 +213,7 @@ mod tests {
     #[test]
     #[should_panic = "this test has not run the blocks"]
     fn a_test_fails_if_it_leaves_out_a_block_that_names_it() {
-        let mark = format!("<!-- run by {} -->", thread::current().name().unwrap());
+        let mark = format!("<!-- run by {} -->", thread::current().name().unwrap_or_default());
         let page = Page::of(format!("## One\n{mark}\n```sh\na\n```\n{mark}\n```sh\nb\n```\n"));
         assert_eq!(page.block("## One", "sh"), "a\n");
     }
