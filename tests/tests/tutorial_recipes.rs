@@ -1,116 +1,23 @@
 //! `tasuki group add` takes over real services, on two servers and a witness with systemd (`docs/services/recipes.md`).
 
-use std::{
-    process::Command,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
-    thread,
-};
+mod shop;
+
+use std::thread;
 
 use serde_json::{Value, json};
 use tasuki_tests::{
     systemd_container::SystemdContainer,
-    tutorial::{PAIR_AND_WITNESS, Page, Site},
+    tutorial::{HEALTHY, Page},
 };
 
-const PAIR: [&str; 2] = ["kiki", "lala"];
-const DRIVE_BYTES: u64 = 256 << 20;
-
-/// A formed cluster without groups. Each server has a blank `/dev/sdb`.
-struct Shop {
-    site: Site,
-}
-
-impl Shop {
-    /// `None` after reporting a skip. `copied` are the paths that the service's package has outside `/usr`.
-    fn open(copied: &[&str]) -> Option<Self> {
-        let site = Site::boot_with_drives(&PAIR_AND_WITNESS, copied, &["dev/sdb"], DRIVE_BYTES);
-        let site = site.inspect_err(|why| println!("skipped, because {why}")).ok()?;
-        let sample = site.on("kiki").sh("cat /usr/share/doc/tasuki/examples/proxy.toml").unwrap();
-        site.on("kiki")
-            .write("/etc/tasuki/cluster.toml", sample.split_once("# Runs on every server").unwrap().0);
-        site.type_section(&Page::read("tutorials/proxy.md").replace("curl --fail", "true"), "## 3. ");
-        Some(Self { site })
-    }
-
-    fn kiki(&self) -> &SystemdContainer {
-        self.site.on("kiki")
-    }
-
-    fn on_both(&self, script: &str) {
-        for server in PAIR {
-            self.site.on(server).sh(&format!("set -e; {script}")).unwrap();
-        }
-    }
-
-    fn refuses(&self, command: &str, why: &str) {
-        let error = self.kiki().sh(command).unwrap_err();
-        assert!(error.contains(why), "{error}");
-    }
-
-    /// Cuts kiki's power while `write` is called with rising numbers. Returns those that it has acknowledged.
-    fn fail_over_under(&mut self, write: impl Fn(usize) -> String + Sync) -> Vec<usize> {
-        let (acknowledged, is_done) = (Mutex::new(Vec::new()), AtomicBool::new(false));
-        let (client, count) = (self.site.client().init().to_string(), || acknowledged.lock().unwrap().len());
-        thread::scope(|scope| {
-            scope.spawn(|| {
-                for number in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-                    let mut command = Command::new("nsenter");
-                    command.args(["--net", "--target", &client, "timeout", "5", "sh", "-c", &write(number)]);
-                    if command.output().unwrap().status.success() {
-                        acknowledged.lock().unwrap().push(number);
-                    }
-                }
-            });
-            let _ends_the_client = EndOnDrop(&is_done);
-            self.kiki().until("the client writes", || count() >= 5);
-            self.site.power_off("kiki");
-            let before = count();
-            self.site.on("lala").until("the client writes again", || count() >= before + 5);
-        });
-        self.site.on("lala").until("the check passes", || {
-            self.site.on("lala").is("tasuki monitor status shop-answers | grep 'shop-answers.*Normal'")
-        });
-        acknowledged.into_inner().unwrap()
-    }
-
-    /// Fails unless the output of `list`, on the client, has a line for each number.
-    fn assert_has(&self, list: &str, numbers: &[usize]) {
-        let listed = self.site.on_client(list).unwrap();
-        let lost: Vec<_> =
-            numbers.iter().filter(|number| !listed.lines().any(|line| line == number.to_string())).collect();
-        assert!(lost.is_empty(), "lost {lost:?} of {} acknowledged writes", numbers.len());
-    }
-}
-
-struct EndOnDrop<'a>(&'a AtomicBool);
-
-impl Drop for EndOnDrop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
-fn add(recipe: &str, more: &str) -> String {
-    format!("tasuki group add shop --recipe {recipe} --virtual-ip 10.1.0.89 {more}")
-}
+use self::shop::{MARIADB, PAIR, Shop, add};
 
 #[test]
 fn r61_mariadb_is_taken_over_without_a_lost_row_or_an_overwritten_drive() {
     let Some(mut shop) = Shop::open(&["/etc/mysql"]) else { return };
-    shop.on_both(
-        "printf '[mariadbd]\\nbind-address = 0.0.0.0\\nskip-name-resolve\\ninnodb_log_file_size = 8M\\n' \
-             >/etc/mysql/mariadb.conf.d/90-cluster.cnf
-         install -d -o mysql -g mysql /var/lib/mysql
-         mariadb-install-db --user=mysql --skip-test-db
-         systemctl enable --now mariadb",
-    );
+    shop.install_mariadb();
     let (kiki, lala) = (shop.kiki(), shop.site.on("lala"));
     let sql = |statements: &str| kiki.sh(&format!("mariadb -e \"{statements}\"")).unwrap();
-    sql("CREATE DATABASE shop; CREATE TABLE shop.t (n INT); INSERT INTO shop.t VALUES (1000001);
-         GRANT ALL ON shop.* TO shop IDENTIFIED BY 'secret'");
     let pid = || kiki.sh("systemctl show -P MainPID mariadb").unwrap();
     let (command, first_pid) = (add("mariadb", "--data-area /dev/sdb"), pid());
 
@@ -126,6 +33,9 @@ fn r61_mariadb_is_taken_over_without_a_lost_row_or_an_overwritten_drive() {
     kiki.sh("mount --bind /var/lib/mysql/shop /mnt").unwrap();
     shop.refuses(&format!("{command} --yes"), "also used by the mount at /mnt");
     kiki.sh("umount /mnt").unwrap();
+    kiki.sh("systemd-run --unit orders -p Requires=mariadb.service sleep 1000").unwrap();
+    shop.refuses(&format!("{command} --yes"), "orders.service would stop together with mariadb.service");
+    kiki.sh("systemctl stop orders").unwrap();
     shop.refuses(&command, "was not confirmed");
     println!("{}", kiki.sh(&format!("{command} --dry-run")).unwrap());
     let planned: Value =
@@ -145,19 +55,48 @@ fn r61_mariadb_is_taken_over_without_a_lost_row_or_an_overwritten_drive() {
         "chmod +x /opt/slow/cp; ! PATH=/opt/slow:$PATH {command} --yes && systemctl start mariadb"
     ))
     .unwrap();
-    assert!(kiki.is("test -e /var/lib/tasuki-staging/shop/half-copied"));
+    assert!(kiki.is("find /var/lib/tasuki-staging/shop -name half-copied | grep ."));
     sql("INSERT INTO shop.t VALUES (1000002)");
+
+    // An operator who goes on by hand puts live data on the disk, beside the traces of the unfinished copy.
+    let live = "/var/lib/tasuki-staging/shop/live";
+    kiki.write(live, "newer than the old directory");
+    shop.refuses(&format!("{command} --yes"), "so it is not overwritten");
+    kiki.sh(&format!("rm {live} && systemctl is-active mariadb")).unwrap();
+
+    // The unit is started on the other server while the command checks the disk.
+    kiki.write(
+        "/opt/late/rm",
+        "#!/bin/sh\n/bin/rm \"$@\" && touch /run/waits && until [ -e /run/go ]; do sleep 0.1; done",
+    );
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            kiki.until("the command waits", || kiki.is("test -e /run/waits"));
+            lala.sh("systemctl start mariadb").unwrap();
+            kiki.sh("touch /run/go").unwrap();
+        });
+        let late = format!("chmod +x /opt/late/rm; PATH=/opt/late:$PATH {command} --yes");
+        shop.refuses(&late, "a further step: stop and disable mariadb.service on lala");
+    });
+    assert!(kiki.is("systemctl is-active mariadb"));
 
     let page = Page::read("services/recipes.md").replace("/dev/sdb\n", "/dev/sdb --yes 2>&1\n");
     let printed = shop.site.type_section(&page, "## Take over");
     assert!(printed.contains("shop runs on kiki"), "{printed}");
     assert!(kiki.is("test -e /var/lib/mysql.before-tasuki/shop/t.ibd"));
-    assert!(lala.is("test -e /var/lib/mysql/shop/t.ibd -a ! -e /var/lib/mysql/half-copied"));
+    assert!(
+        lala.is("test -e /var/lib/mysql/shop/t.ibd && ! ls -A /var/lib/mysql | grep -E 'half-copied|tasuki'")
+    );
+    let root_of =
+        |machine: &SystemdContainer, path| machine.sh(&format!("stat -c '%U:%G %a' {path}")).unwrap();
+    assert_eq!(root_of(lala, "/var/lib/mysql"), root_of(kiki, "/var/lib/mysql.before-tasuki"));
     shop.on_both("! systemctl is-enabled mariadb");
 
     // A further run must not put the old data over the new.
     lala.sh("mariadb -e 'INSERT INTO shop.t VALUES (1000003)'").unwrap();
-    kiki.sh(&format!("{command} --yes && tasuki group move shop --to kiki")).unwrap();
+    kiki.sh(&format!("{command} --yes && tasuki group stop shop")).unwrap();
+    shop.refuses(&format!("{command} --yes"), "has the service already, but is stopped");
+    kiki.sh("tasuki group start shop --on kiki").unwrap();
     let log = lala.sh("tasuki resource log shop-mariadb -n 1000").unwrap();
     for server in PAIR {
         assert!(
@@ -166,10 +105,9 @@ fn r61_mariadb_is_taken_over_without_a_lost_row_or_an_overwritten_drive() {
         );
     }
 
-    let client = "mariadb --no-defaults --connect-timeout=1 -N -h 10.1.0.89 -u shop -psecret shop -e";
-    let mut rows = shop.fail_over_under(|number| format!("{client} 'INSERT INTO t VALUES ({number})'"));
+    let mut rows = shop.fail_over_under(|number| format!("{MARIADB} 'INSERT INTO t VALUES ({number})'"));
     rows.extend(1_000_001..=1_000_003);
-    shop.assert_has(&format!("{client} 'SELECT n FROM t'"), &rows);
+    shop.assert_has(&format!("{MARIADB} 'SELECT n FROM t'"), &rows);
 }
 
 #[test]
@@ -259,4 +197,71 @@ fn recipe_haproxy_answers_after_a_failover() {
     shop.refuses(&add("haproxy", "--yes"), "does not listen on port 80 ");
     shop.kiki().sh(&add("haproxy", "--yes --port 8080")).unwrap();
     shop.fail_over_under(|_| "curl -fsm1 http://10.1.0.89:8080/".to_owned());
+}
+
+#[test]
+fn recipe_container_keeps_the_files_of_its_volume() {
+    let Some(mut shop) = Shop::open(&["/etc/containers"]) else { return };
+    let run = "podman --storage-driver vfs run --rm --replace --name files --runtime runc --network host \
+               --pids-limit 0 --ulimit nofile=1024 --ulimit nproc=4096 -v /usr:/usr:ro -v /srv/files:/data --rootfs /srv/image";
+    shop.on_both(
+        "mkdir -p /srv/files /srv/image/usr /srv/image/data
+         for link in bin lib lib64; do ln -s usr/$link /srv/image/$link; done",
+    );
+    if let Err(why) = shop.kiki().sh(&format!("{run} true")) {
+        return println!("skipped, because podman does not run here: {why}");
+    }
+    let redis = "redis-server --dir /data --protected-mode no --appendonly yes --appendfsync always";
+    for server in PAIR {
+        let unit = format!(
+            "[Service]\nExecStart={run} {redis}\nExecStop=podman --storage-driver vfs stop files\n\
+             [Install]\nWantedBy=multi-user.target\n"
+        );
+        shop.site.on(server).write("/etc/systemd/system/files.service", &unit);
+    }
+    let kiki = shop.kiki();
+    kiki.sh("systemctl enable --now files").unwrap();
+    kiki.until("the container answers", || kiki.is("redis-cli -e rpush t 1000001"));
+    kiki.sh(&add("container", "--unit files --port 6379 --directory /srv/files --data-area /dev/sdb --yes"))
+        .unwrap();
+    let mut rows = shop.fail_over_under(|number| format!("redis-cli -e -h 10.1.0.89 rpush t {number}"));
+    rows.push(1_000_001);
+    shop.assert_has("redis-cli -e -h 10.1.0.89 lrange t 0 -1", &rows);
+}
+
+#[test]
+fn recipe_postgresql_replication_keeps_its_rows() {
+    let Some(mut shop) = Shop::open(&["/etc/postgresql-common"]) else { return };
+    shop.on_both(
+        "install -d -o postgres -g postgres /var/lib/postgresql /var/log/postgresql /run/postgresql
+         install -m 600 /dev/null /etc/tasuki/replication.password
+         echo secret >/etc/tasuki/replication.password",
+    );
+    let kiki = shop.kiki();
+    shop.push(&kiki.sh(&add("postgresql-replication", "--print")).unwrap());
+    let is_synchronous = |name| kiki.is(&format!("tasuki status | grep 'synchronous: {name}'"));
+    kiki.until("the standby is synchronous", || PAIR.into_iter().any(is_synchronous));
+    kiki.until("kiki is the primary", || kiki.is("tasuki --idempotent group move shop --to kiki"));
+    kiki.until("lala is synchronous", || is_synchronous("lala"));
+    kiki.sh("su - postgres -c \"psql -c \\\"CREATE USER shop PASSWORD 'secret'\\\" -c 'CREATE DATABASE shop OWNER shop'\"")
+        .unwrap();
+    let client = "psql -XAt 'host=10.1.0.89 user=shop password=secret connect_timeout=2' -c";
+    shop.site.on_client(&format!("{client} 'CREATE TABLE t (n int)'")).unwrap();
+    let rows = shop.fail_over_under(|number| format!("{client} 'INSERT INTO t VALUES ({number})'"));
+    shop.assert_has(&format!("{client} 'SELECT n FROM t'"), &rows);
+}
+
+#[test]
+fn recipe_mariadb_by_hand_keeps_its_rows() {
+    let Some(mut shop) = Shop::open(&["/etc/mysql"]) else { return };
+    shop.install_mariadb();
+    let page = Page::read("services/recipes.md");
+    let printed = shop.site.type_section(&page, "## MariaDB by hand");
+    assert!(printed.contains(page.block("## MariaDB by hand", "toml").trim()), "{printed}");
+    shop.push(&page.block("## MariaDB by hand", "toml"));
+    let kiki = shop.kiki();
+    kiki.until("the failover is safe", || kiki.is(HEALTHY));
+    let mut rows = shop.fail_over_under(|number| format!("{MARIADB} 'INSERT INTO t VALUES ({number})'"));
+    rows.push(1_000_001);
+    shop.assert_has(&format!("{MARIADB} 'SELECT n FROM t'"), &rows);
 }

@@ -3,7 +3,7 @@
 //! | file | purpose |
 //! |---|---|
 //! | `request.rs` | completes the command line from the recipe and the cluster |
-//! | `survey.rs` | looks at the service and its directory on this server |
+//! | `survey.rs` | examines the service on every server |
 //! | `steps.rs` | changes the cluster and stops the units |
 //! | `copy.rs` | copies the data onto the new disk |
 //!
@@ -118,7 +118,7 @@ pub(crate) async fn perform(context: &Context, arguments: AddArgs) -> Result<Exi
         group: &takeover.group,
         server: takeover.server.clone(),
         steps: steps.describe(),
-        warnings: steps.warnings.clone(),
+        warnings: steps.survey.review.warnings.clone(),
         set_aside: takeover.disk.as_ref().map(DataMove::set_aside),
         dry_run: arguments.dry_run,
     };
@@ -138,7 +138,7 @@ pub(crate) async fn perform(context: &Context, arguments: AddArgs) -> Result<Exi
             context.out.say(&format!("interrupted; the service may be stopped, and its data is intact; {hint}"));
             return Ok(interrupted());
         }
-        done = steps.run(&lock) => done.map_err(|error| {
+        done = steps.run(&lock, !arguments.yes) => done.map_err(|error| {
             let remedy = format!("the service may be stopped, and its data is intact; correct this, and {hint}");
             coded(UNFINISHED, &format!("the takeover has not finished: {}", explained(&error)), &remedy, Exit::Failed)
         })?,

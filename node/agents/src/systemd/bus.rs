@@ -52,6 +52,8 @@ const RELOAD_DELAY: Duration = Duration::from_millis(20);
 const MAX_UNITS_SEARCHED: usize = 200;
 /// The properties that list the units that start a unit.
 const STARTED_BY_PROPERTIES: [&str; 5] = ["WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy"];
+/// The properties that list the units to which systemd passes on a unit's stop.
+const STOPPED_WITH_PROPERTIES: [&str; 4] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf"];
 /// The properties that list a service's start commands.
 const START_PROPERTIES: [&str; 3] = ["ExecStartPre", "ExecStart", "ExecStartPost"];
 
@@ -243,6 +245,19 @@ impl Bus {
             }
         }
         Ok(found)
+    }
+
+    /// The first service that runs, and that systemd would stop together with `unit`.
+    pub(super) async fn running_dependent(&self, unit: &str) -> Result<Option<String>, BusError> {
+        let mut own = self.unit_properties(unit).await?;
+        let dependents = STOPPED_WITH_PROPERTIES.map(|list| own.get::<Vec<String>>(list)).concat();
+        for name in dependents.into_iter().filter(|name| name.ends_with(".service")) {
+            let state: String = self.unit_properties(&name).await?.get("ActiveState");
+            if !["inactive", "failed"].contains(&state.as_str()) {
+                return Ok(Some(name));
+            }
+        }
+        Ok(None)
     }
 
     /// The first of `units` that is `earlier` itself or ordered after it, directly or not.

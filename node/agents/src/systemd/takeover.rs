@@ -17,8 +17,16 @@ impl Services {
         let seen = self.bus.read_state(unit).await.map_err(|error| error.to_string())?.unit;
         let is_ours = self.drop_ins.written_at(&seen.id).is_some() || seen.id == OWN_UNIT;
         let ours = is_ours.then(|| format!("{} belongs to the cluster already", seen.id));
+        let dependent = self.bus.running_dependent(&seen.id).await.map_err(|error| error.to_string())?;
+        let dependent = dependent.map(|other| {
+            format!("{other} would stop together with {}; stop it first, or remove that dependency", seen.id)
+        });
         Ok(UnitFacts {
-            problem: ours.or_else(|| seen.unfit()).or_else(|| seen.umbrella()).unwrap_or_default(),
+            problem: ours
+                .or_else(|| seen.unfit())
+                .or_else(|| seen.umbrella())
+                .or(dependent)
+                .unwrap_or_default(),
             is_running: seen.activity() != Activity::Stopped,
             starters: self.bus.started_at_boot_by(&seen.id).await.map_err(|error| error.to_string())?,
             start_timeout: seen.start_timeout,

@@ -14,7 +14,7 @@ use std::{
 };
 
 use rustix::fs::{CWD, RenameFlags, fstatvfs, renameat_with, syncfs};
-use tasuki_core::internal::takeover::Staged;
+use tasuki_core::internal::takeover::{FINISHED_COPY, UNFINISHED_COPY};
 use tasuki_render::mirror::bytes;
 use tasuki_system::internal::tree::{users_of, walk};
 use tokio::{process::Command, time::timeout};
@@ -22,18 +22,16 @@ use tokio::{process::Command, time::timeout};
 use crate::wait::ProgressLine;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
-/// A file on the disk from before its copy begins until the old directory is set aside.
-const MARKER: &str = ".tasuki-unfinished-copy";
 
 /// The root of the new disk's file system. All work goes through its open directory: if the disk were unmounted
 /// meanwhile, its path would lead to this server's own drive.
-pub(super) struct Staging<'a> {
+pub(super) struct NewDisk<'a> {
     root: File,
     /// The takeover's lock, which the programs inherit.
     lock: &'a File,
 }
 
-impl<'a> Staging<'a> {
+impl<'a> NewDisk<'a> {
     /// Fails unless `device` is mounted at `directory`.
     pub fn open(directory: &Path, device: &Path, lock: &'a File) -> io::Result<Self> {
         let root = File::open(directory)?;
@@ -47,40 +45,44 @@ impl<'a> Staging<'a> {
         Ok(Self { root, lock })
     }
 
-    pub fn content(&self) -> io::Result<Staged> {
-        let names =
-            fs::read_dir(self.path())?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
-        Ok(match names.iter().any(|name| name == MARKER) {
-            true => Staged::UnfinishedCopy,
-            false if names.iter().all(|name| name == "lost+found") => Staged::Nothing,
-            false => Staged::Data,
-        })
+    /// The names at its root, without the empty `lost+found` that `mkfs` has made.
+    pub fn names(&self) -> io::Result<Vec<String>> {
+        // MariaDB would take it for a database.
+        let _it_has_files_or_is_gone = fs::remove_dir(self.path().join("lost+found"));
+        fs::read_dir(self.path())?
+            .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()))
+            .collect()
     }
 
-    /// From now on, no takeover empties the disk. This closes its directory, or the disk's stop would end this process.
-    pub fn finish(self) -> io::Result<()> {
-        fs::remove_file(self.path().join(MARKER))?;
+    /// From now on, no takeover deletes the copy.
+    pub fn commit(&self) -> io::Result<()> {
+        renameat_with(&self.root, UNFINISHED_COPY, &self.root, FINISHED_COPY, RenameFlags::NOREPLACE)?;
+        self.root.sync_all()
+    }
+
+    /// Moves a finished copy up to the root, or what is left of it. This closes the disk's directory, or the disk's stop
+    /// would end this process.
+    pub async fn finish(self) -> io::Result<()> {
+        let copy = self.path().join(FINISHED_COPY);
+        if copy.try_exists()? {
+            for entry in fs::read_dir(&copy)?.collect::<io::Result<Vec<_>>>()? {
+                renameat_with(CWD, entry.path(), &self.root, entry.file_name(), RenameFlags::NOREPLACE)?;
+            }
+            // The directory is empty now, so this copies only its owner, mode and ACLs.
+            run(&mut copy_command(Path::new(FINISHED_COPY)), &self.path(), self.lock).await?;
+            fs::remove_dir(copy)?;
+        }
         Ok(syncfs(&self.root)?)
     }
 
     /// Removes what an earlier attempt has copied, and checks that there is room for `needed` bytes.
     pub async fn prepare(&self, needed: u64) -> io::Result<()> {
-        // The copy gets the directory's own permissions only at its end.
+        // The root gets the directory's own permissions only at the end.
         self.root.set_permissions(Permissions::from_mode(0o700))?;
-        File::create(self.path().join(MARKER))?;
+        let mut remove = Command::new("rm");
+        run(remove.args(["-rf", "--one-file-system", UNFINISHED_COPY]), &self.path(), self.lock).await?;
+        fs::create_dir(self.path().join(UNFINISHED_COPY))?;
         syncfs(&self.root)?;
-        let marker = format!("./{MARKER}");
-        self.run(Command::new("find").args([
-            ".",
-            "-xdev",
-            "-mindepth",
-            "1",
-            "!",
-            "-path",
-            &marker,
-            "-delete",
-        ]))
-        .await?;
         match self.free()? {
             free if free < needed => Err(io::Error::other(format!(
                 "the data takes {}, but the new file system has room for {}",
@@ -95,11 +97,8 @@ impl<'a> Staging<'a> {
     pub async fn fill(&self, source: &Path, total: u64, progress: &mut ProgressLine) -> io::Result<()> {
         ensure_unused(source)?;
         let (before, free) = (Tally::of(source)?, self.free()?);
-        // `--archive` alone drops the extended attributes that do not fit, such as Samba's ACLs.
-        let mut command = Command::new("cp");
-        let mut copy = pin!(
-            self.run(command.args(["--archive", "--preserve=xattr", "--"]).arg(source.join(".")).arg("."))
-        );
+        let (mut command, target) = (copy_command(source), self.path().join(UNFINISHED_COPY));
+        let mut copy = pin!(run(&mut command, &target, self.lock));
         loop {
             if let Ok(done) = timeout(PROGRESS_INTERVAL, &mut copy).await {
                 break done?;
@@ -113,9 +112,8 @@ impl<'a> Staging<'a> {
         if Tally::of(source)? != before {
             return Err(io::Error::other(format!("{} has changed during the copy", source.display())));
         }
-        // The marker is one more entry.
-        let copied = Tally::of(&self.path().join("."))?;
-        if (copied.entries, copied.bytes) != (before.entries + 1, before.bytes) {
+        let copied = Tally::of(&target)?;
+        if (copied.entries, copied.bytes) != (before.entries, before.bytes) {
             return Err(io::Error::other(format!("the copy of {} is incomplete", source.display())));
         }
         Ok(())
@@ -130,23 +128,25 @@ impl<'a> Staging<'a> {
         let usage = fstatvfs(&self.root)?;
         Ok(usage.f_bavail * usage.f_frsize)
     }
+}
 
-    async fn run(&self, command: &mut Command) -> io::Result<()> {
-        command
-            .current_dir(self.path())
-            .stdin(self.lock.try_clone()?)
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
-        let done = command.spawn()?.wait_with_output().await?;
-        let complaint = String::from_utf8_lossy(&done.stderr);
-        match complaint.lines().next() {
-            _ if done.status.success() => Ok(()),
-            Some(line) => Err(io::Error::other(line)),
-            None => Err(io::Error::other(format!(
-                "{}: {}",
-                command.as_std().get_program().display(),
-                done.status
-            ))),
+/// Copies a directory's entries and attributes into the working directory.
+fn copy_command(source: &Path) -> Command {
+    let mut command = Command::new("cp");
+    // `--archive` alone drops the extended attributes that do not fit, such as Samba's ACLs.
+    command.args(["--archive", "--preserve=xattr", "--"]).arg(source.join(".")).arg(".");
+    command
+}
+
+async fn run(command: &mut Command, directory: &Path, lock: &File) -> io::Result<()> {
+    command.current_dir(directory).stdin(lock.try_clone()?).stderr(Stdio::piped()).kill_on_drop(true);
+    let done = command.spawn()?.wait_with_output().await?;
+    let complaint = String::from_utf8_lossy(&done.stderr);
+    match complaint.lines().next() {
+        _ if done.status.success() => Ok(()),
+        Some(line) => Err(io::Error::other(line)),
+        None => {
+            Err(io::Error::other(format!("{}: {}", command.as_std().get_program().display(), done.status)))
         }
     }
 }

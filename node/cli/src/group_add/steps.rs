@@ -3,19 +3,17 @@
 use std::{
     fs::{self, File},
     io,
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 
-use futures::future::try_join_all;
-use tasuki_app::AppError;
+use tasuki_app::{AppError, error::Exit};
 use tasuki_config::{Origin, parse_change, rewrite, to_toml};
 use tasuki_core::{
-    config::{ClusterConfig, ResourceKind, Value},
-    ids::{MonitorName, ServerName, VolumeName},
-    internal::takeover::{DataMove, Questions, ServerFacts, Stage, Takeover, needs_copy, old_data},
-    registry::state::MonitorState,
-    types::SYSTEMD,
+    config::ClusterConfig,
+    ids::ServerName,
+    internal::takeover::{Questions, Stage, Step, Takeover, needs_copy},
+    registry::state::{MonitorState, Target},
 };
 use tasuki_render::mirror::bytes;
 use tasuki_rpc::client::{Client, Goal};
@@ -23,10 +21,11 @@ use tasuki_volume::device::DEVICE_DIRECTORY;
 use tokio::time::{Instant, sleep};
 
 use super::{
-    copy::{Staging, set_aside},
+    REFUSED, coded,
+    copy::{NewDisk, set_aside},
     refusal,
     request::Request,
-    survey,
+    survey::Survey,
 };
 use crate::{
     Context, config,
@@ -40,37 +39,18 @@ const CONNECT_PATIENCE: Duration = Duration::from_secs(30);
 const CHECK_PATIENCE: Duration = Duration::from_secs(60);
 const BECAUSE: &str = "tasuki group add";
 
-/// One step, in the order in which they run. The service is down from `Release` on its own server to `Start`.
-#[derive(Clone, Copy)]
-enum Step<'a> {
-    CreateDisk(&'a DataMove),
-    Release(&'a ServerName),
-    Copy,
-    SetAside(&'a DataMove),
-    Start,
-}
-
-/// How much of the group a configuration has.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Extent {
-    /// Only the disk, at the staging directory.
-    Staging,
-    /// All that the servers accept while the unit is enabled.
-    WithoutUnit,
-    Whole,
-}
-
 pub(super) struct Steps<'a> {
     context: &'a Context,
     /// A request for what is already so succeeds.
     client: Client,
     request: &'a Request,
     pub stage: Stage,
-    pub warnings: Vec<String>,
-    servers: Vec<(ServerName, ServerFacts)>,
-    /// The directory with the old data, and its size.
-    source: PathBuf,
-    source_bytes: u64,
+    pub survey: Survey,
+}
+
+struct OpenedDisk<'a> {
+    disk: NewDisk<'a>,
+    needs_copy: bool,
 }
 
 impl<'a> Steps<'a> {
@@ -80,65 +60,65 @@ impl<'a> Steps<'a> {
         let taken =
             format!("the group {} exists already, with other resources; choose another name", takeover.group);
         let stage = takeover.stage(&config::current(&client).await?.0).ok_or_else(|| refusal(&[taken]))?;
-        let (client, servers, warnings) = (client.idempotent(true), Vec::new(), Vec::new());
-        let mut steps = Self {
-            context,
-            client,
-            request,
-            stage,
-            warnings,
-            servers,
-            source: PathBuf::new(),
-            source_bytes: 0,
+        let mut steps =
+            Self { context, client: client.idempotent(true), request, stage, survey: Survey::default() };
+        let refused = |error| match error {
+            AppError::Failed(why) => refusal(&[why]),
+            other => other,
         };
-        if stage != Stage::Complete {
-            steps.text(Extent::Whole).await?;
-            with_elapsed_time(context, "checking the servers", steps.review()).await?;
-            steps.push(Extent::WithoutUnit, true).await?;
+        if stage == Stage::Complete {
+            // An operator may have stopped it since.
+            if steps.client.group_status(takeover.group.clone()).await?.target == Target::Offline {
+                let group = &takeover.group;
+                let why = format!("{group} has the service already, but is stopped");
+                return Err(coded(
+                    REFUSED,
+                    &why,
+                    &format!("start it with `tasuki group start {group}`"),
+                    Exit::Refused,
+                ));
+            }
+            return Ok(steps);
         }
+        steps.text(Stage::Complete).await.map_err(refused)?;
+        steps.survey = steps.take_survey(stage).await.map_err(refused)?;
+        if !steps.survey.review.objections.is_empty() {
+            return Err(refusal(&steps.survey.review.objections));
+        }
+        steps.push(Stage::Copied, true).await?;
         Ok(steps)
     }
 
-    async fn review(&mut self) -> Result<(), AppError> {
-        let Request { takeover, recipe, servers, .. } = self.request;
-        let mut questions = self.unit_question();
-        questions.configuration = recipe.configuration.iter().map(PathBuf::from).collect();
-        let mut local = survey::service(takeover);
-        if let Some(disk) = &takeover.disk {
-            let found = |path: &Path| survey::found_at(path).map_err(|error| failed(path, &error));
-            let source = old_data(disk, self.stage, found(&disk.directory)?, found(&disk.set_aside())?);
-            self.source = source.map_err(|why| refusal(&[why]))?;
-            let (facts, users) =
-                survey::examine(&self.source).map_err(|error| failed(&self.source, &error))?;
-            (self.source_bytes, local.old_data) = (facts.bytes, Some(facts));
-            (questions.users, questions.directories) = (users, vec![disk.directory.clone()]);
-            if self.stage == Stage::New {
-                questions.areas = vec![disk.data_area.clone(), disk.metadata_area.clone()];
-            }
+    async fn take_survey(&self, stage: Stage) -> Result<Survey, AppError> {
+        with_elapsed_time(
+            self.context,
+            "checking the servers",
+            Survey::take(&self.client, self.request, stage),
+        )
+        .await
+    }
+
+    /// Fails if the plan no longer fits. The question and the first resync can each take hours.
+    async fn check_again(&self, stage: Stage) -> Result<(), AppError> {
+        let (takeover, now) = (&self.request.takeover, self.take_survey(stage).await?);
+        if !now.review.objections.is_empty() {
+            return Err(AppError::Failed(now.review.objections.join("; and ")));
         }
-        let ask = |server: &ServerName| {
-            // Two servers that probe an address at once would take each other for its holder.
-            let probes = *server == takeover.server && self.stage != Stage::Copied;
-            let addresses = Vec::from_iter(probes.then_some(takeover.address));
-            self.client.takeover_inspect(server.clone(), Some(Questions { addresses, ..questions.clone() }))
-        };
-        self.servers = servers.iter().cloned().zip(try_join_all(servers.iter().map(ask)).await?).collect();
-        let review = takeover.review(self.stage, &local, &self.servers);
-        self.warnings = review.warnings;
-        if review.objections.is_empty() { Ok(()) } else { Err(refusal(&review.objections)) }
+        let planned = self.list();
+        match takeover
+            .steps(stage, &now.servers, now.is_set_aside)
+            .iter()
+            .find(|step| !planned.contains(step))
+        {
+            Some(step) => {
+                Err(AppError::Failed(format!("it now needs a further step: {}", self.sentence(*step))))
+            }
+            None => Ok(()),
+        }
     }
 
     fn list(&self) -> Vec<Step<'_>> {
-        let disk =
-            self.request.takeover.disk.as_ref().filter(|_| matches!(self.stage, Stage::New | Stage::Staging));
-        // This server comes last, so a failure on another one leaves the service running.
-        let holders = self.servers.iter().rev().filter(|(_, facts)| !facts.unit.is_released());
-        let mut steps = Vec::from_iter(disk.map(Step::CreateDisk));
-        steps.extend(holders.map(|(server, _)| Step::Release(server)));
-        steps.extend(disk.map(|_| Step::Copy));
-        steps.extend(disk.filter(|disk| disk.directory == self.source).map(Step::SetAside));
-        steps.push(Step::Start);
-        steps
+        self.request.takeover.steps(self.stage, &self.survey.servers, self.survey.is_set_aside)
     }
 
     pub fn describe(&self) -> Vec<String> {
@@ -152,22 +132,29 @@ impl<'a> Steps<'a> {
                 let servers = self.request.values.servers.join(" and ");
                 format!(
                     "create the mirrored disk {}, which overwrites {} on {servers}",
-                    self.volume(),
+                    self.request.takeover.volume(),
                     disk.data_area.display()
                 )
             }
             Step::CreateDisk(_) => {
-                format!("remove any unfinished copy from the mirrored disk {}", self.volume())
+                format!(
+                    "remove any unfinished copy from the mirrored disk {}",
+                    self.request.takeover.volume()
+                )
             }
-            Step::Release(server) => {
-                let facts = self.servers.iter().filter(|(name, _)| name == server);
+            Step::ShutOff(server) => {
+                let facts = self.survey.servers.iter().filter(|(name, _)| name == server);
                 let others = facts.flat_map(|(_, facts)| &facts.unit.starters).filter(|it| *it != unit);
                 let others: Vec<String> = others.map(|other| format!(", and disable {other}")).collect();
                 let outage = if server == here { "; the service is down from here on" } else { "" };
                 format!("stop and disable {unit} on {server}{}{outage}", others.concat())
             }
             Step::Copy => {
-                format!("copy {} ({}) onto the disk", self.source.display(), bytes(self.source_bytes))
+                format!(
+                    "copy {} ({}) onto the disk",
+                    self.survey.source.display(),
+                    bytes(self.survey.source_bytes)
+                )
             }
             Step::SetAside(disk) => {
                 format!("rename {} to {}", disk.directory.display(), disk.set_aside().display())
@@ -178,24 +165,32 @@ impl<'a> Steps<'a> {
         }
     }
 
-    pub async fn run(&self, lock: &File) -> Result<(), AppError> {
-        let (steps, mut staging) = (self.list(), None);
+    /// `was_asked`: the operator has taken some time to confirm the plan.
+    pub async fn run(&self, lock: &File, was_asked: bool) -> Result<(), AppError> {
+        if was_asked && self.stage != Stage::Complete {
+            self.check_again(self.stage).await?;
+        }
+        let (steps, mut opened) = (self.list(), None);
         for (number, step) in (1..).zip(&steps) {
             self.context.out.say(&format!("[{number}/{}] {}", steps.len(), self.sentence(*step)));
             let mut progress = ProgressLine::new(self.context.out.json);
             let done = async {
                 match *step {
-                    Step::CreateDisk(disk) => staging = self.create_disk(disk, lock, &mut progress).await?,
-                    Step::Release(server) => self.release(server).await?,
-                    Step::Copy => match &staging {
-                        Some(staging) => self.copy(staging, &mut progress).await?,
-                        None => self.context.out.say("the disk has a finished copy already, which is kept"),
+                    Step::CreateDisk(_) => {
+                        opened = Some(self.create_disk(lock, &mut progress).await?);
+                        progress.end();
+                        self.check_again(Stage::Staging).await?;
+                    }
+                    Step::ShutOff(server) => self.shut_off(server).await?,
+                    Step::Copy => match &opened {
+                        Some(OpenedDisk { disk, needs_copy: true }) => self.copy(disk, &mut progress).await?,
+                        _ => self.context.out.say("the disk has a finished copy already, which is kept"),
                     },
                     Step::SetAside(disk) => {
                         set_aside(&disk.directory, &disk.set_aside())
                             .map_err(|error| failed(&disk.directory, &error))?;
                     }
-                    Step::Start => self.start(staging.take()).await?,
+                    Step::Start => self.start(opened.take()).await?,
                 }
                 Ok::<_, AppError>(())
             };
@@ -206,17 +201,16 @@ impl<'a> Steps<'a> {
         Ok(())
     }
 
-    /// Returns when the disk is empty, mounted here, and up to date on both servers; `None` if it needs no copy.
+    /// Returns when the disk is mounted here, up to date on both servers, and ready for the copy if it needs one.
     async fn create_disk<'l>(
         &self,
-        disk: &DataMove,
         lock: &'l File,
         progress: &mut ProgressLine,
-    ) -> Result<Option<Staging<'l>>, AppError> {
+    ) -> Result<OpenedDisk<'l>, AppError> {
         let takeover = &self.request.takeover;
         let Takeover { group, server: here, .. } = takeover;
         if self.stage == Stage::New {
-            self.push(Extent::Staging, false).await?;
+            self.push(Stage::Staging, false).await?;
         }
         self.start_group().await?;
         self.await_replicas(progress).await?;
@@ -224,20 +218,25 @@ impl<'a> Steps<'a> {
             self.client.group_move(group.clone(), Some(here.clone()), false, BECAUSE.to_owned()).await?;
             self.await_goal(&Goal::Online { on: Some(here.clone()), not_on: None }).await?;
         }
-        let (directory, device) =
-            (takeover.staging_directory(), Path::new(DEVICE_DIRECTORY).join(self.volume().as_str()));
+        let (directory, device) = (
+            takeover.staging_directory(),
+            Path::new(DEVICE_DIRECTORY).join(self.request.takeover.volume().as_str()),
+        );
         let prepared = async {
-            let staging = Staging::open(&directory, &device, lock)?;
-            if !needs_copy(staging.content()?, self.source != disk.directory).map_err(io::Error::other)? {
-                return Ok(None);
+            let disk = NewDisk::open(&directory, &device, lock)?;
+            let names = disk.names()?;
+            let names: Vec<&str> = names.iter().map(String::as_str).collect();
+            let needs_copy = needs_copy(&names, self.survey.is_set_aside).map_err(io::Error::other)?;
+            if needs_copy {
+                disk.prepare(self.survey.source_bytes).await?;
             }
-            staging.prepare(self.source_bytes).await.map(|()| Some(staging))
+            Ok(OpenedDisk { disk, needs_copy })
         };
         prepared.await.map_err(|error| failed(&directory, &error))
     }
 
     async fn await_replicas(&self, progress: &mut ProgressLine) -> Result<(), AppError> {
-        let (volume, mut last_progress) = (self.volume(), Instant::now());
+        let (volume, mut last_progress) = (self.request.takeover.volume(), Instant::now());
         loop {
             let found = self.client.mirror_status(Some(volume.clone())).await?;
             if found
@@ -261,7 +260,7 @@ impl<'a> Steps<'a> {
         }
     }
 
-    async fn release(&self, server: &ServerName) -> Result<(), AppError> {
+    async fn shut_off(&self, server: &ServerName) -> Result<(), AppError> {
         let name = &self.request.takeover.unit;
         let waiting = async {
             let mut unit = self.client.takeover_release(server.clone(), name.clone()).await?;
@@ -275,8 +274,8 @@ impl<'a> Steps<'a> {
         with_elapsed_time(self.context, &format!("waiting for {name} to stop"), waiting).await
     }
 
-    async fn copy(&self, staging: &Staging<'_>, progress: &mut ProgressLine) -> Result<(), AppError> {
-        let copied = staging.fill(&self.source, self.source_bytes, progress).await;
+    async fn copy(&self, disk: &NewDisk<'_>, progress: &mut ProgressLine) -> Result<(), AppError> {
+        let copied = disk.fill(&self.survey.source, self.survey.source_bytes, progress).await;
         copied.map_err(|error| AppError::Failed(error.to_string()))?;
         let Takeover { server, unit, .. } = &self.request.takeover;
         match self.client.takeover_inspect(server.clone(), Some(self.unit_question())).await?.unit.is_running
@@ -286,33 +285,38 @@ impl<'a> Steps<'a> {
         }
     }
 
-    async fn start(&self, staging: Option<Staging<'_>>) -> Result<(), AppError> {
+    async fn start(&self, opened: Option<OpenedDisk<'_>>) -> Result<(), AppError> {
         let takeover = &self.request.takeover;
         let directory = takeover.staging_directory();
-        staging.map_or(Ok(()), Staging::finish).map_err(|error| failed(&directory, &error))?;
+        if let Some(OpenedDisk { disk, needs_copy }) = opened {
+            if needs_copy {
+                disk.commit().map_err(|error| failed(&directory, &error))?;
+            }
+            disk.finish().await.map_err(|error| failed(&directory, &error))?;
+        }
         if self.stage != Stage::Complete {
             if takeover.disk.is_some() {
                 // A running disk keeps its mount point. So the unit is added only after a stop that follows the new
                 // mount point's push, even if someone starts the group in between.
                 self.stop_group().await?;
-                self.push(Extent::WithoutUnit, false).await?;
+                self.push(Stage::Copied, false).await?;
                 self.stop_group().await?;
                 let _it_may_be_busy = fs::remove_dir(directory);
             }
-            self.push(Extent::Whole, false).await?;
+            self.push(Stage::Complete, false).await?;
         }
         self.start_group().await?;
         with_elapsed_time(self.context, "waiting for the health check", self.await_health_check()).await
     }
 
     async fn await_health_check(&self) -> Result<(), AppError> {
-        let (name, began) =
-            (MonitorName::new(format!("{}-answers", self.request.takeover.group)), Instant::now());
+        let (name, began) = (self.request.takeover.health_check(), Instant::now());
         loop {
             let mut found = self.client.monitor_status(None).await?;
             found.retain(|monitor| monitor.name == name);
             // The operator may have removed it since an earlier run.
-            if found.iter().all(|monitor| monitor.state == MonitorState::Normal) {
+            let is_gone = found.is_empty() && self.stage == Stage::Complete;
+            if is_gone || found.iter().any(|monitor| monitor.state == MonitorState::Normal) {
                 return Ok(());
             }
             if began.elapsed() >= CHECK_PATIENCE {
@@ -349,76 +353,43 @@ impl<'a> Steps<'a> {
         with_elapsed_time(self.context, "waiting for the group", reached).await.map(drop)
     }
 
-    async fn push(&self, extent: Extent, is_dry_run: bool) -> Result<(), AppError> {
-        self.client.config_push(self.text(extent).await?, BECAUSE.to_owned(), is_dry_run).await.map(drop)
+    async fn push(&self, stage: Stage, is_dry_run: bool) -> Result<(), AppError> {
+        self.client.config_push(self.text(stage).await?, BECAUSE.to_owned(), is_dry_run).await.map(drop)
     }
 
-    /// The cluster's file with this much of the group. Its revision line keeps the push from undoing another.
-    async fn text(&self, extent: Extent) -> Result<String, AppError> {
+    /// The cluster's file with the group as it is at `stage`. Its revision line keeps the push from undoing another.
+    async fn text(&self, stage: Stage) -> Result<String, AppError> {
         let Request { takeover, recipe, values, .. } = self.request;
         let (stored, text) = config::current(&self.client).await?;
-        let parse = |text: &str| match parse_change(text, BECAUSE, Some(&stored)) {
-            Ok(loaded) => Ok(loaded.config),
-            Err(errors) => {
-                Err(refusal(&Vec::from_iter(errors.problems().iter().map(|it| it.message.clone()))))
-            }
+        let parse = |text: &str| -> Result<ClusterConfig, AppError> {
+            let loaded = parse_change(text, BECAUSE, Some(&stored)).map_err(|errors| {
+                let problems: Vec<&str> = errors.problems().iter().map(|it| it.message.as_str()).collect();
+                AppError::Failed(problems.join("; and "))
+            });
+            Ok(loaded?.config)
         };
         let before = parse(&text)?;
+        if !matches!(takeover.stage(&before), Some(Stage::New | Stage::Staging | Stage::Copied)) {
+            return Err(AppError::Failed(format!("someone has changed the group {}", takeover.group)));
+        }
         let mut others = before.clone();
-        match takeover.stage(&before) {
-            Some(Stage::New | Stage::Staging | Stage::Copied) => others.groups.remove(&takeover.group),
-            _ => return Err(AppError::Failed(format!("someone has changed the group {}", takeover.group))),
-        };
-        others.monitors.retain(|_, monitor| {
-            monitor.target.as_ref().is_none_or(|it| it.as_str() != self.volume().as_str())
-        });
+        takeover.remove_from(&mut others);
         let mut after = parse(&(to_toml(&others) + &recipe.sections(values)))?;
-        self.restrict(&mut after, extent);
+        takeover.restrict(
+            &mut after,
+            stage,
+            &Vec::from_iter(self.survey.servers.iter().map(|(_, facts)| &facts.unit)),
+        );
         let written =
             || Origin::of(&text).map_or_else(|| to_toml(&after), |origin| origin.mark(&to_toml(&after)));
         Ok(rewrite(&text, &before, &after).unwrap_or_else(written))
     }
 
-    /// Removes what lies beyond `extent`, and gives the unit at least its own timeouts.
-    fn restrict(&self, config: &mut ClusterConfig, extent: Extent) {
-        let takeover = &self.request.takeover;
-        if extent != Extent::Whole {
-            config.monitors.remove(&MonitorName::new(format!("{}-answers", takeover.group)));
-        }
-        let Some(group) = config.groups.get_mut(&takeover.group) else { return };
-        let units = || self.servers.iter().map(|(_, facts)| &facts.unit);
-        let timeouts = [
-            ("start_timeout", units().filter_map(|unit| unit.start_timeout).max()),
-            ("stop_timeout", units().filter_map(|unit| unit.stop_timeout).max()),
-        ];
-        group.resources.retain(|_, member| match &mut member.kind {
-            ResourceKind::MirrorDisk(disk) => {
-                if extent == Extent::Staging {
-                    disk.mount = Some(takeover.staging_directory());
-                }
-                true
-            }
-            ResourceKind::Typed(unit) if unit.name.as_str() == SYSTEMD => {
-                for (key, own) in timeouts {
-                    if let Some(own) = own.filter(|own| *own > unit.time(key)) {
-                        unit.values.insert(key.to_owned(), Value::Duration(own.as_secs() * 1000));
-                    }
-                }
-                extent == Extent::Whole
-            }
-            _ => extent != Extent::Staging,
-        });
-    }
-
     fn unit_question(&self) -> Questions {
         Questions { unit: self.request.takeover.unit.clone(), ..Questions::default() }
     }
-
-    fn volume(&self) -> VolumeName {
-        VolumeName::new(format!("{}-disk", self.request.takeover.group))
-    }
 }
 
-fn failed(path: &Path, error: &io::Error) -> AppError {
+pub(super) fn failed(path: &Path, error: &io::Error) -> AppError {
     AppError::Failed(format!("{}: {error}", path.display()))
 }

@@ -1,4 +1,4 @@
-//! Looks at a service and its directory on this server. Nothing here changes anything.
+//! Examines a service and its directory on this server, and asks the other servers. Nothing here changes anything.
 
 use std::{
     collections::BTreeSet,
@@ -10,13 +10,66 @@ use std::{
     time::Duration,
 };
 
+use futures::future::try_join_all;
 use nix::unistd::User;
-use tasuki_core::internal::takeover::{DirectoryFacts, Found, LocalFacts, Takeover};
+use tasuki_app::AppError;
+use tasuki_core::{
+    ids::ServerName,
+    internal::takeover::{
+        DirectoryFacts, Found, LocalFacts, Questions, Review, ServerFacts, Stage, Takeover, old_data,
+    },
+};
+use tasuki_rpc::client::Client;
 use tasuki_system::internal::tree::walk;
+
+use super::{request::Request, steps::failed};
 
 /// The most owners of files that are compared between the servers.
 const MAX_OWNERS: usize = 100;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What all the group's servers have found.
+#[derive(Default)]
+pub(super) struct Survey {
+    pub review: Review,
+    /// This server first.
+    pub servers: Vec<(ServerName, ServerFacts)>,
+    /// The directory with the old data, and its size.
+    pub source: PathBuf,
+    pub source_bytes: u64,
+    /// An earlier run has renamed that directory.
+    pub is_set_aside: bool,
+}
+
+impl Survey {
+    pub async fn take(client: &Client, request: &Request, stage: Stage) -> Result<Self, AppError> {
+        let Request { takeover, recipe, servers, .. } = request;
+        let (mut survey, mut local) = (Self::default(), service(takeover));
+        let configuration = recipe.configuration.iter().map(PathBuf::from).collect();
+        let mut questions = Questions { unit: takeover.unit.clone(), configuration, ..Questions::default() };
+        if let Some(disk) = &takeover.disk {
+            let found = |path: &Path| found_at(path).map_err(|error| failed(path, &error));
+            let source = old_data(disk, stage, found(&disk.directory)?, found(&disk.set_aside())?);
+            survey.source = source.map_err(AppError::Failed)?;
+            survey.is_set_aside = survey.source != disk.directory;
+            let (facts, users) = examine(&survey.source).map_err(|error| failed(&survey.source, &error))?;
+            (survey.source_bytes, local.old_data) = (facts.bytes, Some(facts));
+            (questions.users, questions.directories) = (users, vec![disk.directory.clone()]);
+            if stage == Stage::New {
+                questions.areas = vec![disk.data_area.clone(), disk.metadata_area.clone()];
+            }
+        }
+        let ask = |server: &ServerName| {
+            // Two servers that probe an address at once would take each other for its holder.
+            let probes = *server == takeover.server && stage != Stage::Copied;
+            let addresses = Vec::from_iter(probes.then_some(takeover.address));
+            client.takeover_inspect(server.clone(), Some(Questions { addresses, ..questions.clone() }))
+        };
+        survey.servers = servers.iter().cloned().zip(try_join_all(servers.iter().map(ask)).await?).collect();
+        survey.review = takeover.review(stage, &local, &survey.servers);
+        Ok(survey)
+    }
+}
 
 fn systemctl(arguments: &[&str]) -> String {
     let output = Command::new("systemctl").args(arguments).output();
@@ -45,7 +98,7 @@ pub(super) fn canonical_name(unit: String) -> String {
 }
 
 /// The facts about the service's process and port.
-pub(super) fn service(Takeover { unit, address, port, .. }: &Takeover) -> LocalFacts {
+fn service(Takeover { unit, address, port, .. }: &Takeover) -> LocalFacts {
     let process = Path::new("/proc").join(systemctl(&["show", "-P", "MainPID", "--", unit]));
     let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
     // The health check needs the second, which a socket for IPv6 alone does not give.
@@ -82,7 +135,7 @@ fn listens_everywhere(port: u16, needs_ipv6: bool) -> bool {
         .any(|table| table.lines().any(is_it))
 }
 
-pub(super) fn found_at(path: &Path) -> io::Result<Found> {
+fn found_at(path: &Path) -> io::Result<Found> {
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Found::Nothing),
         Err(error) => Err(error),
@@ -94,7 +147,7 @@ pub(super) fn found_at(path: &Path) -> io::Result<Found> {
 }
 
 /// Also returns the names of the users that own something in the directory.
-pub(super) fn examine(directory: &Path) -> io::Result<(DirectoryFacts, Vec<String>)> {
+fn examine(directory: &Path) -> io::Result<(DirectoryFacts, Vec<String>)> {
     let name = |uid: u32| Some(User::from_uid(uid.into()).ok()??.name);
     let mut facts =
         DirectoryFacts { owner: name(fs::metadata(directory)?.uid()), ..DirectoryFacts::default() };

@@ -137,7 +137,7 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
     cluster.prepare_servers(&append("/etc/mysql/mariadb.conf.d/90-cluster.cnf", SETTINGS))?;
     cluster.prepare_servers("install -d -o mysql -g mysql /var/lib/mysql")?;
     cluster.prepare(cluster.machine("kiki"), DATABASE)?;
-    cluster.prepare(cluster.machine("kiki"), &page.block("## MariaDB", "sh"))?;
+    cluster.prepare(cluster.machine("kiki"), &page.nth_block("## MariaDB", "sh", 1))?;
     // The plans choose the monitors.
     let mut groups = page.block("## MariaDB", "toml");
     groups.truncate(groups.find("[[monitor]]").unwrap_or(groups.len()));

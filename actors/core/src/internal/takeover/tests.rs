@@ -177,7 +177,7 @@ fn r61_the_directory_that_was_set_aside_counts_only_while_nothing_else_could() {
 }
 
 #[test]
-fn r61_a_disk_is_filled_afresh_only_if_no_service_can_have_used_it() {
+fn r61_only_this_servers_own_staging_group_is_continued() {
     let stage = |mount: &str, servers: [&str; 2], members: &[&str]| {
         let disk = MirrorDiskConfig {
             mount: Some(mount.into()),
@@ -195,9 +195,39 @@ fn r61_a_disk_is_filled_afresh_only_if_no_service_can_have_used_it() {
     assert_eq!(stage("/var/lib/mysql", pair, &["disk"]), None);
     assert_eq!(stage(staging, pair, &["disk", "other"]), None);
     assert_eq!(stage(staging, ["lala", "kiki"], &["disk"]), None, "another server's takeover");
-    assert_eq!(
-        [true, false].map(|is_set_aside| needs_copy(Staged::Data, is_set_aside).ok()),
-        [Some(false), None]
-    );
-    assert_eq!(needs_copy(Staged::UnfinishedCopy, true), Ok(true));
+}
+
+#[test]
+fn r61_only_a_disk_with_nothing_but_an_unfinished_copy_is_filled_again() {
+    let verdicts = |names: &[&str]| [false, true].map(|is_set_aside| needs_copy(names, is_set_aside).ok());
+    assert_eq!(verdicts(&[]), [Some(true); 2]);
+    assert_eq!(verdicts(&[UNFINISHED_COPY]), [Some(true); 2]);
+    // An operator has finished the takeover by hand, and the service has run.
+    assert_eq!(verdicts(&[UNFINISHED_COPY, "ibdata1"]), [None; 2]);
+    for finished in [&["ibdata1"][..], &[FINISHED_COPY], &[FINISHED_COPY, "ibdata1"]] {
+        assert_eq!(verdicts(finished), [None, Some(false)], "{finished:?}");
+    }
+}
+
+#[test]
+fn the_server_with_the_service_is_shut_off_last_and_no_step_is_repeated() {
+    let (takeover, disk) = (takeover(), data_move());
+    let running = ServerFacts {
+        unit: UnitFacts { is_running: true, ..UnitFacts::default() },
+        ..ServerFacts::default()
+    };
+    let [kiki, lala]: [ServerName; 2] = ["kiki".into(), "lala".into()];
+    let both = [(kiki.clone(), running.clone()), (lala.clone(), running)];
+    let all = [
+        Step::CreateDisk(&disk),
+        Step::ShutOff(&lala),
+        Step::ShutOff(&kiki),
+        Step::Copy,
+        Step::SetAside(&disk),
+        Step::Start,
+    ];
+    assert_eq!(takeover.steps(Stage::New, &both, false), all);
+    let neither = [(kiki.clone(), ServerFacts::default()), (lala.clone(), ServerFacts::default())];
+    assert_eq!(takeover.steps(Stage::Staging, &neither, true), [all[0], Step::Copy, Step::Start]);
+    assert_eq!(takeover.steps(Stage::Copied, &neither, true), [Step::Start]);
 }
