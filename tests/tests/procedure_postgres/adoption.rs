@@ -35,7 +35,8 @@ fn debians_database_is_taken_over() {
     let page = Page::read(PAGE);
     for host in THREE_SERVERS {
         // The package does this on every server.
-        let create = "pg_createcluster --locale C.UTF-8 15 main; systemctl daemon-reload; systemctl enable --now postgresql";
+        let create = "pg_createcluster --locale C.UTF-8 15 main
+                      systemctl daemon-reload; systemctl enable --now postgresql";
         run(&site, host.name, create);
     }
     await_success(&site, "pg_isready");

@@ -31,7 +31,8 @@ impl Newer {
         let prefix = &self.prefix;
         // The copy's parent directories are open only to root.
         let link = format!(
-            "directory={prefix}; while [ $directory != / ]; do chmod a+rx $directory; directory=$(dirname $directory); done
+            "directory={prefix}
+             while [ $directory != / ]; do chmod a+rx $directory; directory=$(dirname $directory); done
              version=$({prefix}/bin/postgres --version | grep -oE '[0-9]+' | head -n 1)
              for name in $version 18; do test -e {BIN}/../../$name || ln -s {prefix} {BIN}/../../$name; done
              echo $version"
