@@ -59,6 +59,8 @@ for module in /modules/*; do insmod "$module"; done
 ip link set lo up
 hostname vm
 echo "MARK booted $(uname -r) $(cut -d' ' -f1 /proc/uptime)"
+# A scenario that starts systemd must be process 1.
+[ ! -e /as-init ] || exec sh /scenario.sh
 sh /scenario.sh
 echo "MARK end of the scenario"
 echo o > /proc/sysrq-trigger
