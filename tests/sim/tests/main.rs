@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod adaptive_detect;
+mod address_handover;
 mod claims;
 mod engine;
 mod failover;

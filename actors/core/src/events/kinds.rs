@@ -196,6 +196,7 @@ kinds! { CHANGES:
     network_present(group, server) = "{group} lacks nothing on {server}" => "{group} has its network on {server}";
     member_stop_requested(member) = "stop the non-critical member {member}";
     member_start_requested(member) = "start the non-critical member {member}";
+    addresses_given_up(group, addresses) = "{group} has given up {addresses}";
     resource_retried(resource, server) = "{resource} retried on {server}";
     resource_stable(resource) = "{resource} is steady" => "{resource} is stable: its failure counters are reset";
     final_action_taken(resource, action) = "final action of {resource}: {action}";

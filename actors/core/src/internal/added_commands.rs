@@ -4,12 +4,14 @@
 //! travels in a [`Command::Note`] with a reserved name. It needs a new feature level like any other command, because a
 //! member with an older version would store it as an attribute.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use super::{added_state::Entry, json::to_json};
 pub use crate::incidents::draft::IncidentUpdate;
 use crate::{
-    ids::{GroupName, ResourceName, ServerName},
+    ids::{Epoch, GroupName, ResourceName, ServerName},
     registry::{Command, Level, fencing::progress::FenceStep},
 };
 
@@ -36,6 +38,8 @@ pub enum AddedCommand {
     StopMember { group: GroupName, member: ResourceName, force: bool },
     /// An operator lets such a member run again.
     StartMember { group: GroupName, member: ResourceName },
+    /// A group's owner has stopped the virtual IPs that a push has taken from the group (R44).
+    GiveUpAddresses { group: GroupName, epoch: Epoch, addresses: Vec<IpAddr> },
 }
 
 impl AddedCommand {
@@ -57,6 +61,7 @@ impl AddedCommand {
             Self::SetQuorumEndsWith { .. } => Level::QUORUM_SHUTDOWN,
             Self::CommitIncidents { .. } => Level::COMMITTED_INCIDENTS,
             Self::StopMember { .. } | Self::StartMember { .. } => Level::POLICIES,
+            Self::GiveUpAddresses { .. } => Level::ADDRESS_HANDOVER,
         }
     }
 

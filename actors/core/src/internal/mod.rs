@@ -11,6 +11,7 @@ pub mod check_retries;
 pub mod delivery;
 pub mod fencing;
 pub mod first_start;
+pub mod former_addresses;
 pub(crate) mod json;
 pub mod logical_slots;
 pub mod major_upgrade;

@@ -113,6 +113,9 @@ fn check_and_apply(state: &mut State, proposal: &Proposal) -> Result<Reply, Refu
         Some(AddedCommand::StartMember { group, member }) => {
             make_change(state, proposal, &|change| change.start_member(&group, &member))
         }
+        Some(AddedCommand::GiveUpAddresses { group, epoch, addresses }) => {
+            make_change(state, proposal, &|change| change.give_up_addresses(&group, epoch, &addresses))
+        }
         None => make_change(state, proposal, &|change| change.perform(proposal)),
     }
 }

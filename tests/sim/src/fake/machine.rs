@@ -59,6 +59,7 @@ struct Inner {
     running: BTreeMap<ResourceKey, Vec<oneshot::Sender<String>>>,
     log: Vec<(Duration, MachineEvent)>,
     fail_starts: u32,
+    fails_stops: bool,
     /// Resources that are mirrored volumes: they end with the mirror process.
     mirrored: BTreeSet<ResourceKey>,
     /// Resources that are shared disks: the guard cannot stop them.
@@ -106,6 +107,7 @@ impl Machine {
             running: BTreeMap::new(),
             log: Vec::new(),
             fail_starts: 0,
+            fails_stops: false,
             mirrored: BTreeSet::new(),
             shared: BTreeSet::new(),
             holds_disks: false,
@@ -224,6 +226,11 @@ impl Machine {
     pub fn fail_starts(&self, count: u32) {
         self.inner().fail_starts = count;
     }
+
+    /// While set, no resource stops.
+    pub fn fail_stops(&self, fails: bool) {
+        self.inner().fails_stops = fails;
+    }
 }
 
 impl Inner {
@@ -245,6 +252,9 @@ impl Inner {
     fn stop(&mut self, which: ResourceKey) -> Result<(), AgentError> {
         if self.holds_disks && self.shared.contains(&which) {
             return Err(AgentError::Failed(HELD.into()));
+        }
+        if self.fails_stops {
+            return Err(AgentError::Failed("it does not stop".into()));
         }
         self.shared.remove(&which);
         if self.running.remove(&which).is_some() {

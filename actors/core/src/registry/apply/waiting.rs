@@ -1,6 +1,6 @@
 //! Applies missing prerequisites, items still held under an old configuration, and restarts of escalation.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use super::Change;
 use crate::{
@@ -103,8 +103,24 @@ impl Change<'_> {
         self.state.held.remove(group);
     }
 
+    pub(super) fn give_up_addresses(
+        &mut self,
+        group: &GroupName,
+        epoch: Epoch,
+        addresses: &[IpAddr],
+    ) -> Result<(), Refusal> {
+        self.owner_at(group, epoch)?;
+        let Some(held) = self.state.held.get_mut(group) else { return Ok(()) };
+        held.addresses.retain(|address| !addresses.contains(address));
+        if held.is_empty() {
+            self.state.held.remove(group);
+        }
+        self.touch(Key::Facts(group.clone()));
+        Ok(())
+    }
+
     /// The configuration of a running group changes. Whatever the new one drops stays held until the group is
-    /// released.
+    /// released, or until its owner gives it up.
     pub(super) fn retain_held(&mut self, group: &GroupName, next: Option<&GroupConfig>) {
         if self.state.level() < Level::PATIENCE {
             return; // older members do not track this

@@ -213,6 +213,10 @@ impl AddedCommand {
             Self::SetQuorumEndsWith { member: None } => kinds::quorum_restored(),
             Self::StopMember { member, .. } => kinds::member_stop_requested(member),
             Self::StartMember { member, .. } => kinds::member_start_requested(member),
+            Self::GiveUpAddresses { group, addresses, .. } => kinds::addresses_given_up(
+                group,
+                Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", "),
+            ),
             // It is not in the history, so it needs no kind of its own.
             Self::CommitIncidents { .. } => Event::text("the incidents and alerts are committed"),
         }

@@ -105,6 +105,8 @@ impl Level {
     pub const REPLICA_TASKS: Self = Self(34);
     /// A PostgreSQL database can follow a primary outside the cluster: the keys `upstream` and `upstream_slot`.
     pub const STANDBY_CLUSTER: Self = Self(35);
+    /// A running group gives up a virtual IP that a push has taken from it, so that another group can start it.
+    pub const ADDRESS_HANDOVER: Self = Self(36);
 
     /// The level assumed for content that only a newer version can read. It is above `KNOWN`, so this version refuses
     /// such content.
@@ -113,7 +115,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::STANDBY_CLUSTER;
+pub const KNOWN: Level = Level::ADDRESS_HANDOVER;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -26,7 +26,10 @@ use tasuki_core::{
     group::applied::is_in_transition,
     group::lifecycle::{Action, Event, Lifecycle},
     ids::{Epoch, GroupName, MonitorName, ResourceName, Revision},
-    internal::non_critical::{member_policies, policies_of},
+    internal::{
+        former_addresses::FormerAddresses,
+        non_critical::{member_policies, policies_of},
+    },
     placement::dependency::waits_for,
     planted::{self, Planted},
     reason::Reason,
@@ -142,6 +145,9 @@ pub struct State {
     config_revision: Revision,
     /// The lifecycle's configuration as last recorded for a later node.
     recorded: Option<GroupConfig>,
+    former_addresses: FormerAddresses,
+    /// Former addresses were proposed since the last tick.
+    is_giving_up: bool,
     _follow: [TaskGuard; 2],
     /// Dropped last, which lets the actor of the next epoch start.
     group_slot: GroupSlot,
@@ -204,6 +210,8 @@ impl Actor for GroupActor {
         let sink: NoticeSink = Arc::new(move |has_report| {
             slot.cast(GroupMsg::Agent(has_report)); // if lost, the request is repeated
         });
+        let mut former_addresses = FormerAddresses::default();
+        former_addresses.follow(lifecycle.config(), context.me());
         let mut state = State {
             interruptions: Interruptions::new(&context),
             context,
@@ -232,6 +240,8 @@ impl Actor for GroupActor {
             counters,
             config_revision: configured,
             recorded,
+            former_addresses,
+            is_giving_up: false,
             _follow: follow,
             group_slot,
         };
@@ -294,6 +304,7 @@ impl Actor for GroupActor {
                 if !state.is_suspended() {
                     state.on_event(Event::Tick);
                 }
+                state.is_giving_up = false;
                 state.resend_requests();
                 state.report_missing_prerequisite();
                 state.reconcile();
@@ -303,6 +314,7 @@ impl Actor for GroupActor {
             }
         }
         state.publish_applied_config();
+        state.give_up_former_addresses();
         Ok(())
     }
 }
@@ -440,6 +452,7 @@ impl State {
         if self.begun && self.recorded.as_ref() != Some(self.lifecycle.config()) {
             self.recorded = Some(self.lifecycle.config().clone());
             self.context.ports.agent.record_running_config(&self.group, self.epoch, self.recorded.as_ref());
+            self.former_addresses.follow(self.lifecycle.config(), self.context.me());
         }
         for action in actions {
             self.perform(action);

@@ -170,6 +170,26 @@ impl State {
         }
     }
 
+    /// Lets other groups have the virtual IPs that a push has taken from this one. A failure is repeated at the next tick.
+    pub(super) fn give_up_former_addresses(&mut self) {
+        if self.is_giving_up || self.former_addresses.is_empty() {
+            return;
+        }
+        let (context, group) = (self.context.clone(), self.name());
+        let command =
+            self.former_addresses.to_give_up(&context.state(), &group, self.epoch, self.config_revision);
+        let Some(command) = command else { return };
+        self.is_giving_up = true;
+        // R12: a later push may return an address to this group.
+        let read = vec![(Key::GroupConfig(group), self.config_revision)];
+        task::spawn(async move {
+            let author = Author::Server(context.me().clone());
+            if let Err(error) = propose(&context, author, command.into(), None, read).await {
+                tracing::debug!(%error, "cannot give up a former address; retrying");
+            }
+        });
+    }
+
     /// The resources' own failure messages, for the history: a check's `HTTP 403`, for example.
     pub(super) fn failure_reason<'a>(
         &self,
