@@ -8,7 +8,8 @@ use serde_json::Value;
 use tasuki_tests::{
     failure::LOST_WRITES,
     hosts::{
-        Cluster, ClusterOptions, DETECT, GROUP, NAMES, await_some, await_true, mirrored::MirroredCluster,
+        Cluster, ClusterOptions, DETECT, GROUP, NAMES, await_some, await_true,
+        mirrored::{DISK, MirroredCluster},
         witness::Witness,
     },
     ledger::Writer,
@@ -161,6 +162,8 @@ fn one_of_two_goes_on_with_everything_that_was_acknowledged() {
     let area = fs::OpenOptions::new().write(true).open(stage.place(lost, "meta")).unwrap();
     io::copy(&mut io::Read::take(io::repeat(0), 10_000_000), &mut &area).unwrap();
     erase_and_rejoin(&stage.cluster, left, lost);
+    done(stage.await_disk("the old file system is protected", |disk| disk.to_string().contains("TSK-1832")));
+    done(stage.must(left, &["mirror", "rebuild", DISK, "--server", NAMES[lost], "--no-wait"]));
     done(stage.await_good(2));
     done(stage.told(stage.cluster.move_to(lost)));
     nothing_is_missing("moved to the one that joined anew");

@@ -154,7 +154,17 @@ fn replace(site: &mut Site) {
     site.on("lala").sh(INSTALL_SERVICES).unwrap();
     chapter.type_steps(site, 1..=1);
     assert_eq!(site.type_section(&chapter.page, &heading(2)).trim(), "");
-    chapter.type_steps(site, 3..=5);
+    // This drive has someone's data after all, so it waits for the operator (R52). The blank one does not.
+    let (kiki, lala) = (site.on("kiki"), site.on("lala"));
+    lala.sh("mkfs.ext4 -q -L precious /dev/sdb").unwrap();
+    chapter.type_steps(site, 3..=3);
+    kiki.until("only the blank drive is filled", || {
+        kiki.is("tasuki mirror status | grep 'shop-disk .* lala .*Failed'")
+            && kiki.is("tasuki mirror status | grep 'files-disk .* lala .*UpToDate'")
+    });
+    assert!(lala.is("blkid -p /dev/sdb | grep precious"));
+    kiki.sh("tasuki mirror rebuild shop-disk --server lala").unwrap();
+    chapter.type_steps(site, 4..=5);
     chapter.close();
 }
 

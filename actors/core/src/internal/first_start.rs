@@ -74,6 +74,14 @@ pub fn objection_to_replica<'a>(
     standing.protects_content(config, was_refused).then_some(Objection::WouldDestroy(found))
 }
 
+/// Whether a replica with new metadata waits for an operator's rebuild if its data area has a signature (R52). That
+/// happens on a replaced server, whose drives may have other names, and nothing proves whose data such a drive holds.
+/// `initial_mkfs = "force"` makes no exception, because it was meant for the drives of the first start.
+#[must_use]
+pub fn asks_before_overwriting(standing: Standing) -> bool {
+    standing == Standing::Member
+}
+
 /// Whether the replica is about to supply or to receive an existing file system.
 fn keeps_file_system(config: &MirrorDiskConfig, standing: Standing) -> bool {
     config.initial == InitialCopy::Copy

@@ -21,11 +21,11 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         }
         "TSK-1821" => "unmount it, or stop the processes that use it; it is retried automatically",
         "TSK-1822" => {
-            "check the path; if that replica is not needed, zero the area's first 10 MB to have it recreated"
+            "check the path; if that replica is not needed, zero the area's first 10 MB, and then run `tasuki mirror rebuild NAME --server SERVER`"
         }
         "TSK-1823" => "check the path; if its content is not needed, zero its first 10 MB",
         "TSK-1824" => {
-            "if another replica is up to date, zero the first 10 MB of the metadata area to start a full resync; if this is the last one, see `docs/errors/TSK-1824.md`"
+            "if another replica is up to date, zero the first 10 MB of the metadata area, and then run `tasuki mirror rebuild NAME --server SERVER`; if this is the last one, see `docs/errors/TSK-1824.md`"
         }
         "TSK-1825" => "install the newer version of Tasuki here too",
         "TSK-1826" => "enlarge the area, or correct `size`; it is retried automatically",

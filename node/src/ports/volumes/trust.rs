@@ -3,7 +3,9 @@
 use std::{fs, io, os::unix::ffi::OsStrExt as _, path::Path};
 
 use tasuki_actors::ports::volumes::{VolumeError, VolumeSpec};
-use tasuki_core::internal::first_start::{Objection, must_examine_replica, objection_to_replica};
+use tasuki_core::internal::first_start::{
+    Objection, asks_before_overwriting, must_examine_replica, objection_to_replica,
+};
 use tasuki_core::mirror::{
     DiskState,
     evidence::{Examination, Unproven},
@@ -31,7 +33,7 @@ pub(super) fn check(
     if spec.start_over && !spec.is_forced() {
         accept_rebuild(spec, management, is_newcomer)?;
     }
-    check_binding(spec, data, management, is_newcomer)
+    check_binding(spec, data, management, standing)
 }
 
 /// Keeps a new replica closed while the first resync would destroy what its data area holds (R58). It is not marked as
@@ -115,20 +117,25 @@ fn check_binding(
     spec: &VolumeSpec,
     data: &dyn Area,
     management: &Management,
-    is_newcomer: bool,
+    standing: Standing,
 ) -> Result<(), VolumeError> {
-    let read_error = |error| unreadable(data, error);
+    let (is_newcomer, read_error) = (standing == Standing::Newcomer, |error| unreadable(data, error));
     let superblock = management.superblock();
     let is_displaced = superblock.binding().is_some_and(|binding| binding.is_displaced);
     if superblock.failed.is_some() && !is_displaced && !spec.is_forced() {
         return Ok(());
     }
     let has_data = || is_blank(data).map(|is_blank| !is_blank).map_err(read_error);
-    if is_newcomer
-        && !spec.start_over
-        && (is_unused(&superblock) || superblock.binding().is_none())
-        && has_data()?
-    {
+    let has_signature = || describe_content(data).map(|content| content.is_some()).map_err(read_error);
+    let may_be_foreign = match standing {
+        _ if spec.start_over => false,
+        Standing::Newcomer => (is_unused(&superblock) || superblock.binding().is_none()) && has_data()?,
+        _ => {
+            let is_fresh = spec.may_be_new && is_unused(&superblock);
+            is_fresh && asks_before_overwriting(standing) && has_signature()?
+        }
+    };
+    if may_be_foreign {
         // The next opening must not recognise the device as this replica's.
         let unbound = management.store(|superblock| {
             let binding = superblock.bind();
@@ -146,7 +153,7 @@ fn check_binding(
     let is_new_path = binding.path.is_some_and(|old| old != path_hash(data));
     let looks_foreign = || match is_newcomer || is_displaced && !is_new_path {
         true => has_data(),
-        false => describe_content(data).map(|content| content.is_some()).map_err(read_error),
+        false => has_signature(),
     };
     // Zeroes tell no drive from another.
     let is_unknown = found.significant == 0 && (found.is_anonymous || !found.has_same_identity);

@@ -146,6 +146,27 @@ async fn r52_a_server_that_rejoins_keeps_a_drive_that_was_reused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn r52_a_replaced_server_keeps_a_drive_with_a_signature_until_an_operator_says_so() {
+    use DiskState::{Consistent, Failed, Inconsistent};
+    let dir = TempDir::new().unwrap();
+    let (kiki, lala) = two(&dir);
+    let state = async |host: &Host, spec: &VolumeSpec| opened(host, spec.clone()).await.disk;
+    let used = vec![9; SIZE as usize];
+    fs::write(kiki.data(), &used).unwrap();
+    assert_eq!(
+        state(&kiki, &kiki.spec(&lala.name, true)).await,
+        Consistent,
+        "a wiped drive needs no operator"
+    );
+
+    let spec = lala.spec(&kiki.name, true);
+    fs::write(lala.data(), [b"XFSB", &used[4..]].concat()).unwrap();
+    assert_eq!([state(&lala, &spec).await, state(&lala, &spec).await], [Failed; 2]);
+    assert_eq!(state(&lala, &VolumeSpec { start_over: true, ..spec.clone() }).await, Inconsistent);
+    assert_eq!(state(&lala, &spec).await, Inconsistent, "the operator's word outlasts a restart");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn r52_a_newcomers_data_is_overwritten_only_if_an_operator_says_so() {
     use DiskState::{Consistent, Failed, Inconsistent};
     let dir = TempDir::new().unwrap();
@@ -168,7 +189,9 @@ async fn r52_a_newcomers_data_is_overwritten_only_if_an_operator_says_so() {
 
     let spec = kiki.spec(&lala.name, true);
     fs::write(kiki.data(), &xfs).unwrap();
-    assert_eq!(opened(&kiki, spec.clone()).await.disk, Consistent, "a new disk may be prepared by hand");
+    let new_disk = kiki.volumes.open_with_standing(spec.clone(), Standing::Unregistered).await.unwrap();
+    new_disk.path.close().await;
+    assert_eq!(new_disk.copy.disk, Consistent, "a new disk may be prepared by hand");
     assert_eq!([as_newcomer(&kiki, &spec).await, as_newcomer(&kiki, &spec).await], [Failed; 2]);
     assert_eq!(as_newcomer(&kiki, &VolumeSpec { start_over: true, ..spec.clone() }).await, Inconsistent);
     assert_eq!(as_newcomer(&kiki, &spec).await, Inconsistent, "the operator's word outlasts a restart");
@@ -354,7 +377,6 @@ async fn r58_a_new_replica_with_a_file_system_stays_closed_until_that_is_wiped_o
     };
 
     fs::write(kiki.data(), &xfs).unwrap();
-    assert!(opens(Mkfs, Member).await, "its former replica, with a zeroed metadata area");
     assert!(!opens(Mkfs, Unregistered).await);
     assert!(opens(Copy, Unregistered).await);
 
