@@ -96,6 +96,10 @@ pub trait Volumes: Send + Sync + 'static {
     ) -> Result<OpenedVolume, VolumeError> {
         if standing == Standing::Newcomer { self.open_as_newcomer(spec).await } else { self.open(spec).await }
     }
+    /// Also accepts primaries at these addresses, which an open replica has got since it was opened.
+    async fn listen(&self, _at: Vec<SocketAddr>) -> Result<(), VolumeError> {
+        Ok(())
+    }
 }
 
 /// The data path of one volume on this server. Background operations end with a [`VolumeEvent`]; awaited ones

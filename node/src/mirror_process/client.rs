@@ -177,6 +177,10 @@ async fn keep_configured(connection: Arc<Connection>, identity: Identity, node: 
 
 #[async_trait]
 impl Volumes for RemoteVolumes {
+    async fn listen(&self, at: Vec<SocketAddr>) -> Result<(), VolumeError> {
+        self.connect().await?.ask(Request::Listen(at)).await.map(drop)
+    }
+
     async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         self.open_with_standing(spec, Standing::Member).await
     }

@@ -52,6 +52,8 @@ pub enum Request {
     Ping,
     /// Succeeds if the mirror process knows [`VolumeSpec::is_forced`]. An older one would erase the replica's history.
     CanForce,
+    /// An older mirror process refuses this, and listens at new addresses only when a replica is opened.
+    Listen(Vec<SocketAddr>),
 }
 
 #[derive(Serialize, Deserialize)]

@@ -124,6 +124,10 @@ impl Server {
                 Ok(Value::Null)
             }
             Request::Ping | Request::CanForce => Ok(Value::Null),
+            Request::Listen(at) => match &*lock(&self.volumes) {
+                Some((_, volumes)) => volumes.listen_at(&at).map(|()| Value::Null),
+                None => Err(VolumeError::Ended),
+            },
             Request::CloseUnclaimed(keep) => {
                 self.close_unclaimed(&keep);
                 Ok(Value::Null)

@@ -128,6 +128,8 @@ pub struct State {
     open_failures: u32,
     /// The listen addresses with which the replica was opened.
     listen_addresses: Vec<SocketAddr>,
+    /// The addresses at which it was last asked to listen while it stayed open.
+    added_addresses: Vec<SocketAddr>,
     /// The address and epoch of each outgoing peer connection.
     dialled: BTreeMap<ServerName, (Vec<SocketAddr>, Epoch)>,
 }
@@ -180,6 +182,7 @@ impl Actor for MirrorActor {
             repairing: false,
             open_failures: 0,
             listen_addresses: Vec::new(),
+            added_addresses: Vec::new(),
             dialled: BTreeMap::new(),
         };
         state.adopt_or_open();

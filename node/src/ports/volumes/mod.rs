@@ -150,6 +150,10 @@ impl SystemVolumes {
 
 #[async_trait]
 impl Volumes for SystemVolumes {
+    async fn listen(&self, at: Vec<SocketAddr>) -> Result<(), VolumeError> {
+        self.listen_at(&at)
+    }
+
     async fn open(&self, spec: VolumeSpec) -> Result<OpenedVolume, VolumeError> {
         self.open_with_standing(spec, Standing::Member).await
     }
@@ -169,6 +173,10 @@ impl Volumes for SystemVolumes {
 }
 
 impl SystemVolumes {
+    pub(crate) fn listen_at(&self, at: &[SocketAddr]) -> Result<(), VolumeError> {
+        self.listener.listen(at).map_err(listen_error)
+    }
+
     #[cfg(test)]
     async fn open_path(
         &self,
@@ -182,7 +190,7 @@ impl SystemVolumes {
         spec: VolumeSpec,
         standing: Standing,
     ) -> Result<(Arc<SystemPath>, mpsc::UnboundedReceiver<VolumeEvent>), VolumeError> {
-        self.listener.listen(&spec.at).map_err(listen_error)?;
+        self.listen_at(&spec.at)?;
         let name = spec.volume.clone();
         let plan = Plan {
             name: name.to_string(),

@@ -268,6 +268,17 @@ impl State {
                 *at = now;
             }
         }
+        // A primary is not reopened, but its peer probes the port that it needs after a switchover (TSK-1794).
+        let at = listen_addresses(&config, &disk, self.context.me());
+        if at != self.listen_addresses && at != self.added_addresses {
+            self.added_addresses.clone_from(&at);
+            let volumes = self.context.ports.volumes.clone();
+            task::spawn(async move {
+                if let Err(error) = volumes.listen(at).await {
+                    tracing::warn!(%error, "cannot listen at the new address until the replica is reopened");
+                }
+            });
+        }
         self.reopen_if_changed();
     }
 }
