@@ -17,7 +17,7 @@ use tasuki_core::{
     config::{DependencyTarget, GroupConfig, ResourceKind, StartKind},
     group::order::GroupOrder,
     ids::{GroupName, ResourceName, ServerName},
-    internal::rehearsal::{Finding, Outcome, Part, Progress, Rehearsal, Subject},
+    internal::rehearsal::{Finding, Outcome, Part, Progress, Rehearsal, Subject, data_owner},
     types::{HEALTH_PORT, NETWORK, Rank},
 };
 use tasuki_system::layout::Layout;
@@ -163,6 +163,9 @@ impl SystemAgent {
         tokio::join!(validate, ready_commands.run(commands, began + VALIDATION_DEADLINE));
         for (one, needs) in candidates.iter().zip(&mut needs) {
             needs.extend(validations.result(one.name).into_iter().flat_map(|result| result.needs.clone()));
+            // It comes first, because a mounted disk shows its owner itself.
+            let owner = one.kind.is_storage().then(|| data_owner(scope.state, one.group, one.name)).flatten();
+            needs.splice(..0, owner.map(Need::data_owner));
         }
         checker.check(needs.concat(), &mounts, began + ROUND_DEADLINE, &mut answers).await;
 
@@ -178,7 +181,9 @@ impl SystemAgent {
                     Ok(Fact::Account(account)) if one.has_storage() => {
                         rehearsal.accounts.insert(one.name.clone(), account);
                     }
-                    Ok(Fact::Usage { percent, uid }) => {
+                    Ok(Fact::Usage { percent, uid, user }) => {
+                        rehearsal.accounts.remove(one.name);
+                        rehearsal.accounts.extend(user.map(|user| (one.name.clone(), user)));
                         rehearsal.owners.insert(one.name.clone(), uid);
                         rehearsal.usage.insert(one.name.clone(), percent);
                     }

@@ -7,11 +7,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use nix::unistd::User;
 use rustix::{
     fs::{Access, access, major, minor, statvfs},
     io::Errno,
 };
-use tasuki_core::{config::DeviceBackend, internal::rehearsal::Part};
+use tasuki_core::{
+    config::DeviceBackend,
+    internal::rehearsal::{Account, Part},
+};
 use tasuki_storage::volume::full_thin_pool_under;
 use tasuki_system::shared_disk::FileSystem;
 use tasuki_volume::device::{isolated::run_isolated, probe::probe};
@@ -208,7 +212,9 @@ pub(crate) fn usage(device: PathBuf, mount: &Path) -> Need {
         let (space, root) = run_isolated(&[], look).ok()?.filter(|_| is_mounted())?;
         let blocks = percent(space.f_blocks.saturating_sub(space.f_bfree), space.f_bavail);
         let inodes = percent(space.f_files.saturating_sub(space.f_ffree), space.f_ffree);
-        Some(Fact::Usage { percent: blocks.max(inodes), uid: root.uid() })
+        let user = User::from_uid(root.uid().into()).ok().flatten().filter(|user| !user.uid.is_root());
+        let user = user.map(|it| Account { user: it.name, uid: it.uid.as_raw(), gid: it.gid.as_raw() });
+        Some(Fact::Usage { percent: blocks.max(inodes), uid: root.uid(), user })
     };
     Need::new(Part::Disk, name, move |_| Ok(measure().unwrap_or(Fact::Nothing)))
 }

@@ -36,6 +36,8 @@ pub(crate) enum Fact {
     Usage {
         percent: u8,
         uid: u32,
+        /// `None` for root, and for a number without a name.
+        user: Option<Account>,
     },
     /// The `ctime` of a program, in nanoseconds.
     ChangedAt(#[expect(dead_code, reason = "compared as text")] i128),
@@ -89,6 +91,15 @@ impl Need {
         let user = user.to_owned();
         Self::new(Part::Program, format!("the user {user}"), move |_| {
             preflight::account(&user).map(Fact::Account)
+        })
+    }
+
+    /// The user that owns a disk's data on another server. It may be missing here, as a `DynamicUser=` is.
+    pub(crate) fn data_owner(user: String) -> Self {
+        Self::new(Part::Program, format!("the data's owner {user}"), move |_| {
+            preflight::account(&user)
+                .map(Fact::Account)
+                .map_err(|it| it.unless("its service does without it"))
         })
     }
 

@@ -26,7 +26,7 @@ pub(crate) use self::readiness::FAILED_STARTS;
 pub(crate) use self::schedule::{SUPPOSED_BOOT, is_rehearsal, supposed_round};
 pub use self::{
     fencing::{FenceTrial, fence_trials, fencing_offset, may_need_fencing},
-    readiness::{NEARLY_FULL, Readiness, ServerFinding},
+    readiness::{NEARLY_FULL, Readiness, ServerFinding, data_owner},
     report::{Account, Finding, Outcome, Part, Progress, Rehearsal, Subject},
     schedule::{Lane, Occasion, Schedule, has_answered, last_request, request},
     unit_programs::{UnitCommand, UnitProgram, unit_programs},

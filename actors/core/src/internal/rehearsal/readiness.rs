@@ -18,6 +18,8 @@ pub(crate) const FAILED_STARTS: Entry<BTreeMap<ResourceName, WallTime>> =
 
 /// The usage of a file system from which it counts as nearly full, in percent.
 pub const NEARLY_FULL: u8 = 90;
+/// The default of `UID_MIN` in `login.defs`.
+const FIRST_REGULAR_UID: u32 = 1000;
 
 /// The findings of all servers that are up. Building it decodes every server's entry, so keep it for several questions.
 #[derive(Debug)]
@@ -102,21 +104,27 @@ impl<'a> Readiness<'a> {
     ) {
         let state = self.state;
         for (group, config) in configs(state).filter(|_| !accounts.is_empty()) {
-            let ownership = state.groups.get(group).map(|entry| &entry.ownership.value);
-            let Some(writer) = ownership.and_then(|it| it.owner.as_ref().or(it.previous.as_ref())) else {
-                continue;
-            };
+            let Some(writer) = last_writer(state, group) else { continue };
             let members = || config.resources.keys().filter_map(|name| accounts.get_key_value(name));
+            let is_disk = |name| config.resources.get(name).is_some_and(|it| it.kind.is_storage());
+            let programs = members().filter(|(name, _)| !is_disk(*name));
             let users: BTreeSet<u32> =
-                members().filter_map(|(_, by_server)| Some(by_server.get(writer)?.uid)).collect();
+                programs.filter_map(|(_, by_server)| Some(by_server.get(writer)?.uid)).collect();
             for (resource, by_server) in members() {
-                let Some(theirs) = by_server.get(writer) else { continue };
+                // A program with the same user reports the difference.
+                let is_new = |it: &&Account| !is_disk(resource) || !users.contains(&it.uid);
+                let Some(theirs) = by_server.get(writer).filter(is_new) else { continue };
                 let owner_of = |disk| owners.get(writer)?.get(disk);
                 let owns_data = users.len() == 1
                     || config.resources.keys().any(|disk| owner_of(disk) == Some(&theirs.uid));
-                let outcome = if owns_data { Outcome::Failed } else { Outcome::Unknown };
-                // Some sites run a service as another user on each server.
-                let differs = |it: &Account| it.user == theirs.user && it != theirs;
+                // A system account may have a container's number only by chance.
+                let is_certain = owns_data && (!is_disk(resource) || theirs.uid >= FIRST_REGULAR_UID);
+                let outcome = if is_certain { Outcome::Failed } else { Outcome::Unknown };
+                // Some sites run a service as another user on each server. A directory's group need not be its owner's.
+                let differs = |it: &Account| {
+                    it.user == theirs.user
+                        && (it.uid != theirs.uid || it.gid != theirs.gid && !is_disk(resource))
+                };
                 let differing = by_server.iter().filter(|(server, it)| is_up(state, server) && differs(it));
                 for (server, Account { user, uid, gid }) in differing {
                     let text = format!(
@@ -330,4 +338,16 @@ fn subjects(config: &GroupConfig) -> impl Iterator<Item = Subject> {
 
 fn only_holder(replicas: &BTreeSet<ServerName>) -> Option<&ServerName> {
     replicas.first().filter(|_| replicas.len() == 1)
+}
+
+/// The server that runs a group, or ran it last.
+fn last_writer<'a>(state: &'a State, group: &GroupName) -> Option<&'a ServerName> {
+    let ownership = &state.groups.get(group)?.ownership.value;
+    ownership.owner.as_ref().or(ownership.previous.as_ref())
+}
+
+/// The name of the user that owns the root directory of a disk, on the server that has written it last.
+#[must_use]
+pub fn data_owner(state: &State, group: &GroupName, disk: &ResourceName) -> Option<String> {
+    Some(Lane::Resources.published(state, last_writer(state, group)?).accounts.remove(disk)?.user)
 }

@@ -13,8 +13,8 @@ pub struct Rehearsal {
     /// What has passed is not listed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    /// The user of each resource whose group has a disk. Only the disk's owner can see who owns the data, so the servers
-    /// compare their ids instead.
+    /// The user of each resource whose group has a disk, and for a disk the user that owns its root directory. Only the
+    /// disk's owner can see who owns the data, so the servers compare their ids instead.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub accounts: BTreeMap<ResourceName, Account>,
     /// How full the file system of each disk is that Tasuki has mounted here, in percent.
