@@ -189,11 +189,16 @@ async fn check(context: &Context, file: &Path, no_scripts: bool) -> Result<(), A
         text.extend(
             backend.map(|backend| format!("device backend of mirrored disks on this machine: {backend}\n")),
         );
+        let servers = config.runners().len();
+        let witnesses = match config.servers.len() - servers {
+            0 => String::new(),
+            1 => ", 1 witness".to_owned(),
+            count => format!(", {count} witnesses"),
+        };
         text.push_str(&format!(
-            "{}: no errors; cluster {} with {} servers and {} groups",
+            "{}: no errors; cluster {} with {servers} servers{witnesses} and {} groups",
             file.display(),
             config.settings.name,
-            config.servers.len(),
             config.groups.len()
         ));
         text

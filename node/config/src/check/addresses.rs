@@ -36,6 +36,13 @@ pub(crate) fn check(reading: &Reading, draft: &Draft) {
             }
         }
     }
+    // `witnesses.rs` reports a witness that shares its address with another machine.
+    for witness in &draft.witnesses {
+        for address in &witness.parts.addresses {
+            let (label, span) = (format!("witness {}", witness.label()), address.span());
+            users.entry(*address.get_ref()).or_insert(AddressOwner { label, span, resource: None });
+        }
+    }
     for (number, (_, resource)) in draft.resources().enumerate() {
         let Some(KindDraft::FloatingIp(floating)) = &resource.parts.kind else { continue };
         let name = resource.label();
