@@ -9,7 +9,7 @@ use tasuki_core::{
         added_keys::{AddedKeys as _, ResourceKeys},
         non_critical::{MemberPolicy, member_policies},
     },
-    registry::State,
+    registry::{State, state::ResourceState},
 };
 
 use super::ports::ResourceCheck;
@@ -76,7 +76,15 @@ pub async fn consequences(
                 _ => false,
             };
             let taken = taken || only_moves_replicas(&runs.value, new, &resource, owner);
-            of(resource.as_str(), if taken { ResourceChange::Reloads } else { change });
+            let reported = entry.report.as_ref().and_then(|report| report.value.resources.get(&resource));
+            let has_failed = reported.is_some_and(|it| it.state == ResourceState::OnlineFailure);
+            let change = match change {
+                // It is not running, so it is tried again with its new settings.
+                ResourceChange::FromNextStart if has_failed => ResourceChange::Starts,
+                _ if taken => ResourceChange::Reloads,
+                _ => change,
+            };
+            of(resource.as_str(), change);
         }
     }
     all

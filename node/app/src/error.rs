@@ -214,7 +214,8 @@ impl AppError {
                 "check `tasuki cluster status` before retrying: the change may have been applied"
             }
             Self::Unreachable(_) => {
-                "check that the node is running (`systemctl status tasuki`) and that --data or --address is correct"
+                "check that the node is running (`systemctl status tasuki`) and that --data or --address is correct; \
+                 on a witness, use `tasuki witness list`"
             }
             Self::TookTooLong(_) => {
                 "the operation continues; `tasuki explain GROUP` shows what it is waiting for"
@@ -338,7 +339,7 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
         }
         Refusal::VolumeKnown(_) => "nothing to do; `tasuki mirror status` shows it",
         Refusal::NotGood { .. } => {
-            "`tasuki mirror status` shows which replicas are up to date; wait for the resync to finish"
+            "`tasuki mirror status` shows which replicas are up to date; wait for a resync to finish, or rebuild a failed replica"
         }
         Refusal::LastGood(_) => "bring another replica up to date first",
         Refusal::VolumeOpen { .. } => {

@@ -11,6 +11,7 @@ use tasuki_core::{
 };
 
 use super::{
+    monitors::MonitorOnServer,
     status::{
         ClusterReport, ClusterStatus, GroupStatus, MemberKind, ModeName, ServerState, ServerStatus,
         ServiceStatus, count_verdicts,
@@ -79,10 +80,20 @@ pub fn report_health(report: &ClusterReport) -> Health {
         .iter()
         .filter(|monitor| matches!(monitor.state, MonitorState::Caution | MonitorState::Error));
     found.extend(bad.map(|monitor| {
-        (
-            HealthLevel::Warning,
-            say!("monitor {monitor} is {state}", monitor = monitor.name, state = term(monitor.state)),
-        )
+        let (name, state) = (&monitor.name, term(monitor.state));
+        let text = match monitor.servers.iter().find(|on| on.state == monitor.state && !on.detail.is_empty())
+        {
+            Some(MonitorOnServer { server, detail, .. }) => {
+                say!("monitor {monitor} is {state}" => "monitor {monitor} is {state} on {server}: {detail}",
+                    monitor = name,
+                    state,
+                    server,
+                    detail
+                )
+            }
+            None => say!("monitor {monitor} is {state}", monitor = name, state),
+        };
+        (HealthLevel::Warning, text)
     }));
     // A busy forecast is no fault.
     let warnings =

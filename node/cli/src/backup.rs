@@ -101,7 +101,7 @@ pub(super) fn check(context: &Context, file: &Path) -> Result<(), AppError> {
     };
     context.out.show(&checked, |BackupSummary { file, origin, servers, groups }| {
         let (servers, groups) = (servers.len(), groups.len());
-        format!("{}, with {servers} servers and {groups} groups", summary_line(file, origin))
+        format!("{}, with {servers} members and {groups} groups", summary_line(file, origin))
     })
 }
 

@@ -75,7 +75,7 @@ fn render_report(report: &KeysReport) -> String {
             match report.outside.is_empty() {
                 true => "`tasuki keys finish`".to_owned(),
                 false => format!(
-                    "{} must renew their certificates (`tasuki --identity DIR cluster certificate renew`), then `tasuki keys \\
+                    "{} must renew their certificates (`tasuki --identity DIR cluster certificate renew`), then `tasuki keys \
                      finish`",
                     names(report.outside.clone())
                 ),

@@ -55,7 +55,7 @@ pub fn service_grace(state: &State, monitor: &MonitorConfig, server: &ServerName
     config.resources.keys().map(|resource| startup_grace(config, &order, resource)).max().unwrap_or_default()
 }
 
-/// The members on `server` whose start begins the service anew. A non-critical member counts only for its own monitors,
+/// The members on `server` whose start restarts the service. A non-critical member counts only for its own monitors,
 /// because it may restart again and again while the service runs.
 #[must_use]
 pub fn service_members(

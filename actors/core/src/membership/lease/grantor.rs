@@ -367,7 +367,7 @@ impl Grantor {
         if other || withheld && !planted::is(Planted::NotWithheld) {
             return None;
         }
-        // Grant nothing while the registry has a request to fence the server, whoever made that request.
+        // Grant nothing while the registry has a request to fence the server, from an operator or from a leader.
         if self.fences.withheld.contains(&server) {
             return None;
         }
