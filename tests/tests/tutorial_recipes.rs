@@ -51,11 +51,10 @@ fn r61_mariadb_is_taken_over_without_a_lost_row_or_an_overwritten_drive() {
 
     // The command is killed during its copy. The operator starts the old database again, which takes a further row.
     kiki.write("/opt/slow/cp", "#!/bin/sh\n/bin/cp \"$@\" && touch half-copied && kill -KILL $PPID");
-    kiki.sh(&format!(
-        "chmod +x /opt/slow/cp; ! PATH=/opt/slow:$PATH {command} --yes && systemctl start mariadb"
-    ))
-    .unwrap();
-    assert!(kiki.is("find /var/lib/tasuki-staging/shop -name half-copied | grep ."));
+    let killed =
+        kiki.sh(&format!("chmod +x /opt/slow/cp; PATH=/opt/slow:$PATH {command} --yes")).unwrap_err();
+    assert!(kiki.is("find /var/lib/tasuki-staging/shop -name half-copied | grep ."), "{killed}");
+    kiki.sh("systemctl start mariadb").unwrap();
     sql("INSERT INTO shop.t VALUES (1000002)");
 
     // An operator who goes on by hand puts live data on the disk, beside the traces of the unfinished copy.
@@ -111,6 +110,37 @@ fn r61_mariadb_is_taken_over_without_a_lost_row_or_an_overwritten_drive() {
 }
 
 #[test]
+fn recipe_warns_of_a_database_that_clients_cannot_reach_and_leaves_it_running() {
+    let Some(shop) = Shop::open(&["/etc/mysql"]) else { return };
+    shop.install_mariadb();
+    let (kiki, lala) = (shop.kiki(), shop.site.on("lala"));
+    // With name resolution, MariaDB blocks a host after this many interrupted handshakes.
+    shop.on_both(
+        "sed -i 's/skip-name-resolve/max_connect_errors = 1/' /etc/mysql/mariadb.conf.d/90-cluster.cnf",
+    );
+    kiki.sh(&add("mariadb", "--data-area /dev/sdb --yes")).unwrap();
+    kiki.sh(
+        "cd /root; tasuki config show | sed 's/\"20s\"/\"1s\"/' >new.toml && tasuki config push new.toml",
+    )
+    .unwrap();
+    kiki.sh("tasuki group restart shop").unwrap();
+    let probes =
+        "tasuki resource log shop-mariadb -n 1000 | grep -c \"denied for user 'tasuki'@'10.1.0.85'\"";
+    kiki.until("it is probed often", || kiki.is(&format!("test $({probes}) -ge 5")));
+    kiki.sh(&format!("{MARIADB} 'SELECT 1'")).unwrap();
+
+    lala.sh("sed -i /bind-address/d /etc/mysql/mariadb.conf.d/90-cluster.cnf").unwrap();
+    kiki.sh("tasuki group move shop --to lala").unwrap();
+    let pid = lala.sh("systemctl show -P MainPID mariadb").unwrap();
+    kiki.until("the check warns", || {
+        kiki.is("tasuki check | grep 'shop-reachable is Error on lala: .*refused'")
+    });
+    println!("{}", kiki.sh("tasuki check; tasuki status").unwrap());
+    assert!(kiki.is("tasuki group status shop | grep -E '^shop +Online +lala'"));
+    assert_eq!(lala.sh("systemctl show -P MainPID mariadb").unwrap(), pid);
+}
+
+#[test]
 fn recipe_postgresql_keeps_its_rows() {
     let Some(mut shop) = Shop::open(&["/etc/postgresql-common"]) else { return };
     shop.on_both(
@@ -152,14 +182,26 @@ fn recipe_samba_keeps_its_files() {
         "install -d -o nobody /srv/files; mkdir -p /var/lib/samba/private /var/log/samba /var/cache/samba
          printf '[global]\\nmap to guest = bad user\\n[files]\\npath = /srv/files\\nguest ok = yes\\nread only = no\\n' \
              >/etc/samba/smb.conf
-         echo 'sync always = yes' >>/etc/samba/smb.conf
          systemctl enable --now smbd",
     );
     shop.kiki().write("/srv/files/1000001", "old");
-    shop.kiki().sh(&add("samba", "--data-area /dev/sdb --directory /srv/files/ --yes")).unwrap();
+    let command = add("samba", "--data-area /dev/sdb --directory /srv/files/");
+    let warns = || shop.kiki().sh(&format!("{command} --dry-run")).unwrap().contains("the share files;");
+    assert!(warns());
+    shop.on_both("echo 'sync always = yes' >>/etc/samba/smb.conf");
+    assert!(!warns());
+    shop.kiki().sh(&format!("{command} --yes")).unwrap();
+
+    // The standby gives the owner of the files another id, as a replaced server may.
+    let (kiki, lala) = (shop.kiki(), shop.site.on("lala"));
+    lala.sh("sed -i.right '/^nobody:/s/:x:[0-9]*:/:x:4321:/' /etc/passwd").unwrap();
+    kiki.until("the rehearsal warns", || {
+        kiki.is("tasuki check --now | grep 'user nobody has the ids 4321:'")
+    });
+    lala.sh("mv /etc/passwd.right /etc/passwd").unwrap();
+    kiki.until("the warning ends", || !kiki.is("tasuki check --now | grep TSK-1990"));
 
     // A rollback to the staging configuration must not let a further run empty the disk.
-    let kiki = shop.kiki();
     kiki.sh("tasuki group stop shop && rm -r /srv/files.before-tasuki").unwrap();
     let kept: Value = serde_json::from_str(&kiki.sh("tasuki config history --json").unwrap()).unwrap();
     let [.., staging, _, whole] = &kept.as_array().unwrap()[..] else { panic!("{kept}") };

@@ -160,6 +160,8 @@ pub struct LocalFacts {
     pub working_directory: Option<PathBuf>,
     /// The files that this process has open.
     pub open_files: Vec<PathBuf>,
+    /// The output of `testparm -s`, if the service is Samba.
+    pub samba_settings: String,
     /// The directory with the old data.
     pub old_data: Option<DirectoryFacts>,
 }

@@ -138,6 +138,8 @@ impl<'a> Assessor<'a> {
                         EvidenceKind::CheckFails
                     }
                     Some(MonitorState::Error | MonitorState::Caution) => EvidenceKind::CheckWarns,
+                    // A monitor that only reports is not awaited.
+                    _ if !self.state.is_acted_on(monitor, check) => return None,
                     // A slow start after a failure: the detail says why it has not passed.
                     Some(MonitorState::Unknown) if began.is_some() && !detail.is_empty() => {
                         EvidenceKind::CheckFails

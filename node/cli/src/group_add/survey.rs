@@ -45,6 +45,9 @@ impl Survey {
     pub async fn take(client: &Client, request: &Request, stage: Stage) -> Result<Self, AppError> {
         let Request { takeover, recipe, servers, .. } = request;
         let (mut survey, mut local) = (Self::default(), service(takeover));
+        if recipe.name == "samba" {
+            local.samba_settings = output_of("testparm", &["-s"]);
+        }
         let configuration = recipe.configuration.iter().map(PathBuf::from).collect();
         let mut questions = Questions { unit: takeover.unit.clone(), configuration, ..Questions::default() };
         if let Some(disk) = &takeover.disk {
@@ -72,7 +75,12 @@ impl Survey {
 }
 
 fn systemctl(arguments: &[&str]) -> String {
-    let output = Command::new("systemctl").args(arguments).output();
+    output_of("systemctl", arguments)
+}
+
+/// Empty if the program cannot be run.
+fn output_of(program: &str, arguments: &[&str]) -> String {
+    let output = Command::new(program).args(arguments).output();
     output.map(|output| String::from_utf8_lossy(&output.stdout).trim().to_owned()).unwrap_or_default()
 }
 
@@ -108,7 +116,7 @@ fn service(Takeover { unit, address, port, .. }: &Takeover) -> LocalFacts {
         listens_everywhere,
         working_directory: fs::read_link(process.join("cwd")).ok(),
         open_files: descriptors.flat_map(|entry| fs::read_link(entry.path())).collect(),
-        old_data: None,
+        ..LocalFacts::default()
     }
 }
 

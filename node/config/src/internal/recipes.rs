@@ -234,35 +234,50 @@ impl Recipe {
                 values.address_member(),
                 values.disk_member(),
                 values.member(self.name, "systemd", &[("unit", &values.unit)]) + self.unit_keys,
-                self.health_check(values, self.name),
+                self.health_checks(values, self.name, self.name),
             ]
             .concat(),
-            Runs::NfsServer => nfs_server(values) + &self.health_check(values, "server"),
+            Runs::NfsServer => nfs_server(values) + &self.health_checks(values, "server", "ip"),
             Runs::Replicated => replicated(values),
         }
     }
 
-    /// It connects through the loopback address, from which MariaDB blocks no client for a connection without a login.
-    fn health_check(&self, values: &Values, role: &str) -> String {
-        let place = match self.check {
-            "http" => lines(&[("url", &format!("http://127.0.0.1:{}/", values.port))]),
-            _ => lines(&[("address", "127.0.0.1")]) + &values.port_line(),
+    /// The first monitor recovers the service, and connects through the loopback address. The second connects as a
+    /// client does. It only reports, so that an address which was left outdated in a push restarts nothing.
+    fn health_checks(&self, values: &Values, service: &str, last_member: &str) -> String {
+        self.monitor(values, ("answers", service), "127.0.0.1", "10s", 1)
+            + &self.monitor(values, ("reachable", last_member), &values.address, "20s", 0)
+    }
+
+    /// `attempts` is the number of restarts, and of failovers.
+    fn monitor(
+        &self,
+        values: &Values,
+        (name, target): (&str, &str),
+        host: &str,
+        interval: &str,
+        attempts: u32,
+    ) -> String {
+        let place = match (self.check, host.contains(':')) {
+            ("http", true) => lines(&[("url", &format!("http://[{host}]:{}/", values.port))]),
+            ("http", false) => lines(&[("url", &format!("http://{host}:{}/", values.port))]),
+            _ => lines(&[("address", host)]) + &values.port_line(),
         };
-        let (Self { check, check_keys, .. }, name, target) =
-            (self, values.name("answers"), values.name(role));
+        let (Self { check, check_keys, .. }, name, target) = (self, values.name(name), values.name(target));
         format!(
             "\n[[monitor]]\nname = {name}\ntype = \"{check}\"\n{place}{check_keys}target = {target}\n\
-             timing = \"while_active\"\ninterval = \"10s\"\ntimeout = \"10s\"\nretries = 2\n\
-             recovery = {{ target = {target}, restarts = 1, failovers = 1 }}\n"
+             timing = \"while_active\"\ninterval = \"{interval}\"\ntimeout = \"10s\"\nretries = 2\n\
+             recovery = {{ target = {target}, restarts = {attempts}, failovers = {attempts} }}\n"
         )
     }
 }
 
 /// The address comes last, because a client that arrives before the export is refused. The server's state is on the disk,
-/// so that locks fail over too.
+/// so that locks fail over too. A client reclaims them only from a server with the same scope.
 fn nfs_server(values: &Values) -> String {
     let directory = values.disk.as_ref().map_or("", |disk| disk.directory.trim_end_matches('/'));
     let [state, share] = ["state", "share"].map(|name| quoted(&format!("{directory}/{name}")));
+    let scope = quoted(&values.address);
     let after = |role| format!("depends_on = [{}]\n", values.name(role));
     let export = format!(
         "directory = {share}, clientspec = {}, options = \"rw,sync\", fsid = 1",
@@ -272,7 +287,10 @@ fn nfs_server(values: &Values) -> String {
         values.group_section(),
         values.disk_member() + "depends_on = []\n",
         values.member("server", "ocf:heartbeat:nfsserver", &[]),
-        format!("parameters = {{ nfs_shared_infodir = {state} }}\n{}", after("disk")),
+        format!(
+            "parameters = {{ nfs_server_scope = {scope}, nfs_shared_infodir = {state} }}\n{}",
+            after("disk")
+        ),
         values.member("export", "ocf:heartbeat:exportfs", &[]),
         format!("parameters = {{ {export} }}\n{}", after("server")),
         values.address_member() + &after("export"),

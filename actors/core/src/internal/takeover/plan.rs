@@ -3,7 +3,7 @@
 use super::{DataMove, ServerFacts, Stage, Takeover, UnitFacts};
 use crate::{
     config::{ClusterConfig, ResourceKind, Value},
-    ids::{MonitorName, ServerName, VolumeName},
+    ids::{MonitorName, ResourceName, ServerName, VolumeName},
     types::SYSTEMD,
 };
 
@@ -59,10 +59,8 @@ impl Takeover {
     /// Cuts a configuration with the whole recipe down to `stage`. The unit's resource gets at least the timeouts that
     /// it has in systemd on any server.
     pub fn restrict(&self, config: &mut ClusterConfig, stage: Stage, units: &[&UnitFacts]) {
-        if stage != Stage::Complete {
-            config.monitors.remove(&self.health_check());
-        }
         let Some(group) = config.groups.get_mut(&self.group) else { return };
+        let whole: Vec<ResourceName> = group.resources.keys().cloned().collect();
         let timeouts = [
             ("start_timeout", units.iter().filter_map(|unit| unit.start_timeout).max()),
             ("stop_timeout", units.iter().filter_map(|unit| unit.stop_timeout).max()),
@@ -84,5 +82,7 @@ impl Takeover {
             }
             _ => stage != Stage::Staging,
         });
+        let is_left_out = |name: &ResourceName| whole.contains(name) && !group.resources.contains_key(name);
+        config.monitors.retain(|_, monitor| !monitor.target.as_ref().is_some_and(is_left_out));
     }
 }

@@ -35,6 +35,12 @@ impl Takeover {
         }
         let Some((disk, old_data)) = self.disk.as_ref().zip(local.old_data.as_ref()) else { return review };
         review.check_directory(disk, old_data, local);
+        review.warnings.extend(unsynced_shares(&local.samba_settings, &disk.directory).map(|share| {
+            format!(
+                "a failover can lose the last files that clients have stored in the share {share}; give it \
+                 `sync always = yes` and `strict sync = yes` on every server"
+            )
+        }));
         if disk.is_database && stage == Stage::New && !here.unit.is_running {
             review
                 .objections
@@ -56,6 +62,24 @@ impl Takeover {
         }
         review
     }
+}
+
+/// The writable shares with files in `directory`, whose writes Samba confirms before they are on the disk. `settings` is
+/// the output of `testparm -s`, which leaves out the defaults.
+fn unsynced_shares<'a>(settings: &'a str, directory: &'a Path) -> impl Iterator<Item = &'a str> {
+    let sections = || settings.split("\n[").skip(1).filter_map(|section| section.split_once(']'));
+    let value = |body: &'a str, key: &str| {
+        body.lines().find_map(|line| line.trim().strip_prefix(key)?.strip_prefix(" = "))
+    };
+    let global = sections().find(|(name, _)| *name == "global").map_or("", |(_, body)| body);
+    sections().filter_map(move |(name, body)| {
+        let (path, setting) =
+            (Path::new(value(body, "path")?), |key| value(body, key).or_else(|| value(global, key)));
+        let is_writable = setting("read only") == Some("No") || setting("write list").is_some();
+        let is_mirrored = path.starts_with(directory) || directory.starts_with(path);
+        let is_synced = setting("sync always") == Some("Yes") && setting("strict sync") != Some("No");
+        (is_mirrored && is_writable && !is_synced).then_some(name)
+    })
 }
 
 /// Whether MariaDB needs this file after a crash: a tablespace, a redo or undo log, or a binary log such as `bin.000001`.

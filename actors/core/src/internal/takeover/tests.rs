@@ -69,6 +69,7 @@ fn review(stage: Stage, change: impl FnOnce(&mut Site)) -> Review {
         open_files: ["/var/lib/mysql/ibdata1", "/var/log/mysql/error.log", "/tmp/ibXyZ (deleted)"]
             .map(Into::into)
             .into(),
+        samba_settings: String::new(),
         old_data: Some(DirectoryFacts {
             bytes: GIB,
             owner: Some("mysql".into()),
@@ -126,6 +127,20 @@ fn a_guess_only_warns() {
         assert_eq!(objections, [""; 0]);
         assert!(matches!(&warnings[..], [only] if only.contains(expected)), "{expected}: {warnings:?}");
     }
+}
+
+#[test]
+fn only_a_writable_share_on_the_disk_must_sync_its_writes() {
+    let warns = |global: &str, share: &str| {
+        let settings = format!("# Global parameters\n[global]\n\t{global}\n\n[team]\n\t{share}\n");
+        let warnings = review(Stage::New, |it| it.local.samba_settings = settings).warnings;
+        warnings.iter().any(|warning| warning.contains("the share team"))
+    };
+    let share = "path = /var/lib/mysql/team\n\tread only = No";
+    assert!(warns("", share) && warns("sync always = Yes", &format!("{share}\n\tsync always = No")));
+    assert!(warns("strict sync = No", &format!("{share}\n\tsync always = Yes")));
+    assert!(!warns("sync always = Yes", share) && !warns("", &format!("{share}\n\tsync always = Yes")));
+    assert!(!warns("", "path = /var/lib/mysql") && !warns("", "path = /srv\n\tread only = No"));
 }
 
 #[test]
