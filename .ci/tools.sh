@@ -80,6 +80,11 @@ cpio cpio
 corosync corosync
 pacemakerd pacemaker
 dmsetup dmsetup
+rpc.nfsd nfs-kernel-server
+firewall-cmd firewalld
+ansible-playbook ansible-core
+jq jq
+script bsdutils
 xz xz-utils
 dpkg-shlibdeps dpkg-dev
 debootstrap debootstrap
@@ -103,6 +108,7 @@ install_debian() {
   [ -f /lib/lsb/init-functions.d/40-systemd ] || missing+=(systemd)
   [ -f /usr/share/pam-configs/systemd ] || missing+=(libpam-systemd dbus)
   [ -f /usr/lib/dovecot/pop3-login ] || missing+=(dovecot-pop3d)
+  [ "$mode" != whole ] || [ -d /usr/lib/python3/dist-packages/apt ] || missing+=(python3-apt)
   # The virtual machines have no shared libraries.
   [ "$mode" = whole ] && ldd "$(command -v busybox)" >/dev/null 2>&1 && missing+=(busybox-static)
   ((${#missing[@]})) || return 0

@@ -230,7 +230,7 @@ impl Site {
         for step in steps {
             // The packages are installed already, and there is no network.
             let lines = step.lines.iter().filter(|line| !line.starts_with("apt-get install"));
-            let lines: String = lines.map(|line| self.with_token(line) + "\n").collect();
+            let lines = with_checked_chains(lines.map(|line| self.with_token(line)));
             let lines = lines.replace("until tasuki check;", &format!("until {HEALTHY};"));
             let script = format!("timeout {STEP_SECONDS} sh -exc '{}'", lines.replace('\'', r"'\''"));
             for name in step.on {
@@ -312,6 +312,20 @@ impl Site {
     }
 }
 
+/// Joins the lines, and tests the result of each chain of `&&` that spans several. `sh -e` ignores a failure inside one.
+fn with_checked_chains(lines: impl Iterator<Item = String>) -> String {
+    let (mut script, mut is_in_chain) = (String::new(), false);
+    for line in lines {
+        let code = line.split(" #").next().unwrap_or_default().trim_end();
+        let continues = ["&&", "\\", "|"].iter().any(|end| code.ends_with(end));
+        let ends_chain = is_in_chain && !continues && !code.contains("<<") && !code.starts_with('#');
+        is_in_chain = code.ends_with("&&") || is_in_chain && (continues || code.starts_with('#'));
+        script += &line;
+        script += if ends_chain { "\ntest $? = 0\n" } else { "\n" };
+    }
+    script
+}
+
 fn boot(dir: &Path, client: &Machine, host: Host, provided: &[Provided]) -> Result<SystemdContainer, String> {
     let tasuki = program().and_then(fs::canonicalize).map_err(|error| error.to_string())?;
     let guard = tasuki.with_file_name("tasuki-guard");
@@ -357,5 +371,15 @@ mod tests {
         assert!(!passes(&format!("WARNING: lala is down; {jitter}"), 1));
         assert!(!passes(&format!("WARNING: {jitter}; lala is down"), 1));
         assert!(!passes("CRITICAL: front is offline", 2));
+    }
+
+    #[test]
+    fn a_failure_inside_a_chain_fails_its_step() {
+        let passes = |text: &str| {
+            let script = with_checked_chains(text.lines().map(str::to_owned));
+            run(Command::new("sh").args(["-ec", &script])).is_ok()
+        };
+        assert!(passes("true &&   # a remark\ntrue \\\n  argument\ntrue"));
+        assert!(!passes("false &&   # a remark\ntrue \\\n  argument\ntrue"));
     }
 }

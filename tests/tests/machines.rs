@@ -8,6 +8,7 @@ mod pair;
 mod vm_clock;
 mod vm_limits;
 mod vm_mirror;
+mod vm_nfs;
 mod vm_pair;
 mod vm_paths;
 mod vm_power;

@@ -6,6 +6,7 @@ mod error_pages;
 mod imports;
 mod manual;
 mod nothing_left_out;
+mod procedures;
 mod promises;
 mod public_paths;
 mod registry_names;

@@ -142,6 +142,8 @@ fn completed(page: &str, example: &str) -> Option<String> {
     let context = match page {
         // Its example configures `tasuki log collect`.
         "operate/daily-tasks" => return None,
+        // Its example is an excerpt of a sample, with which `tutorial_guide.rs` compares it.
+        "guide/install" => return None,
         _ if TESTED_TOGETHER.contains(&page) => return None,
         _ if example.contains("[cluster]") => return Some(example.to_owned()),
         "services/postgresql-adoption" | "services/postgresql-standby-cluster" => {
