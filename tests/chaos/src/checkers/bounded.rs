@@ -10,7 +10,8 @@ pub const CHECKER: Checker = Checker { name: "bounded", check, exceptions: &[JOU
 
 const JOURNAL: Exception = Exception {
     page: "operate/daily-tasks.md",
-    sentence: "Each server journals the decisions that it made as leader, with their input (64 MB at most).",
+    sentence: "While a server is the leader, it writes each decision and the decision's input to a journal. That \
+               journal takes at most 64 MB.",
 };
 const JOURNAL_KIB: u64 = 64 << 10;
 /// The first quarter of the samples is a warm-up, and each of the others needs two.

@@ -13,12 +13,13 @@ pub const CHECKER: Checker =
 
 const PAUSED: Exception = Exception {
     page: "install/guard.md",
-    sentence: "A resumed machine may run for the rest of its lease plus the guard's budget, although another server has \
-               taken over.",
+    sentence: "Suppose that another server takes over during the pause. When the paused machine resumes, it may run \
+               its services too, for the rest of its lease plus the guard's budget.",
 };
 const UNGUARDED: Exception = Exception {
     page: "install/guard.md",
-    sentence: "| the guard hangs, or is killed and systemd has not started a new one by lease expiry | a watchdog, or fencing |",
+    sentence: "| the guard hangs | a watchdog, or fencing | \
+               | the guard is killed, and the lease expires before systemd has started a new guard | a watchdog, or fencing |",
 };
 const STAYS_MOUNTED: Exception = Exception {
     page: "services/ride-through.md",

@@ -15,15 +15,18 @@ pub(super) const RETRIED: Exception = Exception {
 };
 pub(super) const SUBSTITUTE: Exception = Exception {
     page: "observe/notifications.md",
-    sentence: "**Any other server sends if the leader cannot**: after 45 s, and 5 s more for each server before it by name.",
+    sentence: "**If the leader cannot deliver a message, another server sends it.** That server first waits 45 s, \
+               plus 5 s for each server that comes before it in alphabetical order.",
 };
 const REPEATED: Exception = Exception {
     page: "observe/notifications.md",
-    sentence: "A new leader continues after the last recorded message, so one may arrive twice, with the same `id`",
+    sentence: "If the leader changes, the new leader continues after the last message that was recorded as sent. So \
+               a message that was sent but not yet recorded may arrive twice, with the same `id`",
 };
 const FLAPS: Exception = Exception {
     page: "observe/notifications.md",
-    sentence: "once the resolution has lasted 10 s, or up to 5 min if the incident flaps",
+    sentence: "once the incident has stayed resolved for 10 s. If the fault keeps recurring, that wait grows to at \
+               most 5 minutes.",
 };
 
 /// A message is due after 10 s. The rest is for an election, and a retry.

@@ -16,30 +16,34 @@ pub const CHECKER: Checker = Checker {
 
 pub(super) const PLANNED: Exception = Exception {
     page: "observe/incidents.md",
-    sentence: "**Planned work opens none**: a move, stop, restart, standby, shutdown, announced pause, maintenance, push \
-               or rename.",
+    sentence: "**Planned work opens no incident.** Planned work is a move, a stop, a restart, a standby, a shutdown, \
+               an announced pause, a maintenance, a push or a rename.",
 };
 const UNCHECKED: Exception =
     Exception { page: "services/resources.md", sentence: "Add a [monitor](monitors.md) to detect a hang." };
 
 pub(super) const SAVED_TIME: Exception = Exception {
     page: "observe/incidents.md",
-    sentence: "If all servers were off, or a server or its node is back before it is declared lost, the outage counts \
-               from its last saved time, and is up to 10 s too long.",
+    sentence: "Suppose that all servers were off, or that a server or its node fails and is back before the cluster \
+               has declared it lost. The outage then counts from the last time that the server had saved before it \
+               failed. A server saves the time every 10 s, so the recorded outage is up to 10 s too long.",
 };
 const OWN_RETRIES: Exception = Exception {
     page: "observe/incidents.md",
-    sentence: "A monitor's `start_delay` is not counted, nor are the retries inside a check, such as those of \
-               `tasuki watch-database` or of the PostgreSQL agent.",
+    sentence: "Some checks, such as `tasuki watch-database` and the PostgreSQL agent, retry by themselves before they \
+               report a failure. The recorded outage leaves out the time that those retries take.",
 };
 const RIDE_THROUGH: Exception = Exception {
     page: "observe/incidents.md",
-    sentence: "A ride-through counts from the expiry of the lease to the resume. Clients that were cut off with the \
-               server fail from the cut until TCP has retransmitted.",
+    sentence: "If a server rides through an expiry of its lease, the recorded outage lasts from that expiry until the \
+               server resumes its groups. If the cause was a network failure that also cut off clients, those clients \
+               fail for longer: from the moment of that failure until TCP has retransmitted their packets.",
 };
 const RETAINED: Exception = Exception {
     page: "observe/incidents.md",
-    sentence: "A group that needs no lease counts as down while its server is lost, although it may still run there.",
+    sentence: "Suppose that a group [needs no lease](../services/ride-through.md#groups-that-need-no-lease), and its \
+               server is lost. The group may still be running there, but it counts as down for as long as the server \
+               is lost.",
 };
 const OPEN_FILES: Exception = Exception {
     page: "observe/incidents.md",
@@ -47,8 +51,8 @@ const OPEN_FILES: Exception = Exception {
 };
 const INJECTED: Exception = Exception {
     page: "operate/daily-tasks.md",
-    sentence: "The injected failure lasts until the target has restarted, or for one `interval` (5 s at least), and \
-               counts like a real one.",
+    sentence: "The injected failure counts like a real failure. It ends when the monitor's target has restarted, or \
+               at the latest after one `interval`. If `interval` is shorter than 5 s, that limit is 5 s.",
 };
 
 /// For a client's timeout, an election and a busy host.

@@ -10,8 +10,8 @@ pub const CHECKER: Checker = Checker { name: "undisturbed", check, exceptions: &
 
 pub(super) const STALLED: Exception = Exception {
     page: "install/timing.md",
-    sentence: "A server that pauses for longer than its lease [isolates its services](../services/ride-through.md), and loses each \
-               group whose `failover_delay` is over before it returns.",
+    sentence: "If a server pauses for longer than its lease, it [isolates its services](../services/ride-through.md). \
+               If the server has not returned by the end of a group's `failover_delay`, the server loses that group.",
 };
 
 /// Far above any workload's stop and start, and far below their timeouts.
