@@ -313,15 +313,25 @@ impl Site {
 }
 
 /// Joins the lines, and tests the result of each chain of `&&` that spans several. `sh -e` ignores a failure inside one.
-fn with_checked_chains(lines: impl Iterator<Item = String>) -> String {
+fn with_checked_chains(mut lines: impl Iterator<Item = String>) -> String {
     let (mut script, mut is_in_chain) = (String::new(), false);
-    for line in lines {
+    while let Some(line) = lines.next() {
+        script += &format!("{line}\n");
         let code = line.split(" #").next().unwrap_or_default().trim_end();
-        let continues = ["&&", "\\", "|"].iter().any(|end| code.ends_with(end));
-        let ends_chain = is_in_chain && !continues && !code.contains("<<") && !code.starts_with('#');
-        is_in_chain = code.ends_with("&&") || is_in_chain && (continues || code.starts_with('#'));
-        script += &line;
-        script += if ends_chain { "\ntest $? = 0\n" } else { "\n" };
+        // A here-document stays as it is.
+        if let Some(end) = code.split_once("<<").and_then(|(_, rest)| rest.split_whitespace().next()) {
+            for text in lines.by_ref() {
+                script += &format!("{text}\n");
+                if text == end.trim_matches('\'') {
+                    break;
+                }
+            }
+        }
+        let continues = ["&&", "\\", "|"].iter().any(|end| code.ends_with(end)) || code.starts_with('#');
+        if is_in_chain && !continues {
+            script += "test $? = 0\n";
+        }
+        is_in_chain = code.ends_with("&&") || is_in_chain && continues;
     }
     script
 }
@@ -380,6 +390,7 @@ mod tests {
             run(Command::new("sh").args(["-ec", &script])).is_ok()
         };
         assert!(passes("true &&   # a remark\ntrue \\\n  argument\ntrue"));
+        assert!(passes("true &&\n! grep -v one <<'END' &&\none\none\nEND\ntrue"));
         assert!(!passes("false &&   # a remark\ntrue \\\n  argument\ntrue"));
     }
 }

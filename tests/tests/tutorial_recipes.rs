@@ -133,7 +133,7 @@ fn recipe_warns_of_a_database_that_clients_cannot_reach_and_leaves_it_running() 
     kiki.sh("tasuki group move shop --to lala").unwrap();
     let pid = lala.sh("systemctl show -P MainPID mariadb").unwrap();
     kiki.until("the check warns", || {
-        kiki.is("tasuki check | grep 'shop-reachable is Error on lala: .*refused'")
+        kiki.is("tasuki check | grep 'shop-reachable is .* on lala: .*refused'")
     });
     println!("{}", kiki.sh("tasuki check; tasuki status").unwrap());
     assert!(kiki.is("tasuki group status shop | grep -E '^shop +Online +lala'"));

@@ -192,6 +192,7 @@ async fn r52_a_newcomers_data_is_overwritten_only_if_an_operator_says_so() {
     let new_disk = kiki.volumes.open_with_standing(spec.clone(), Standing::Unregistered).await.unwrap();
     new_disk.path.close().await;
     assert_eq!(new_disk.copy.disk, Consistent, "a new disk may be prepared by hand");
+    drop(new_disk);
     assert_eq!([as_newcomer(&kiki, &spec).await, as_newcomer(&kiki, &spec).await], [Failed; 2]);
     assert_eq!(as_newcomer(&kiki, &VolumeSpec { start_over: true, ..spec.clone() }).await, Inconsistent);
     assert_eq!(as_newcomer(&kiki, &spec).await, Inconsistent, "the operator's word outlasts a restart");
