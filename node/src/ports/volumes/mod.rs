@@ -93,8 +93,12 @@ impl SystemVolumes {
         let acceptor = Arc::new(StreamAcceptor::default());
         let open = Arc::new(Mutex::default());
         let registered = RevocationCheck::default();
-        let router =
-            StreamRouter { reception: acceptor.clone(), open: open.clone(), registered: registered.clone() };
+        let router = StreamRouter {
+            reception: acceptor.clone(),
+            open: open.clone(),
+            registered: registered.clone(),
+            endings: Arc::default(),
+        };
         Ok(Self {
             identity: identity.clone(),
             dialer: MirrorDialer::new(identity.clone(), settings, cuts.clone()),
