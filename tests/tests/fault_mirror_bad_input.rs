@@ -276,7 +276,8 @@ fn disk_failure_survives_restart(stage: &MirroredCluster) {
         stage.told(await_true("what the new node says", || Ok(stage.disk_on(0).is_ok_and(|it| failed(&it))))),
     );
     let (_, screen) = done(stage.said(1, &["mirror", "status"]));
-    assert!(screen.contains("TSK-1807") && screen.contains("rebuild NAME --server SERVER`"), "{screen}");
+    let remedy = format!("rebuild {DISK} --server {}`", NAMES[0]);
+    assert!(screen.contains("TSK-1807") && screen.contains(&remedy), "{screen}");
     println!("{screen}");
     // The disk is as full as before, and fails again.
     let (ok, text) = done(stage.said(1, &["mirror", "rebuild", DISK, "--server", NAMES[0]]));

@@ -98,6 +98,13 @@ pub(crate) async fn perform(context: &Context, arguments: SnapshotArgs) -> Resul
             let parts =
                 client.snapshot_export(GroupName::new(group), name, server.map(ServerName::new)).await?;
             context.out.show(&parts, |parts| render(parts, color))?;
+            // The export has succeeded, also if this question fails.
+            let here = client.cluster_status().await.map(|status| status.seen_from);
+            if let Some((part, here)) =
+                parts.first().zip(here.ok()).filter(|(part, here)| part.server != here.as_str())
+            {
+                context.out.say(&format!("the snapshot can be read only on {}, not on {here}", part.server));
+            }
         }
         SnapshotVerb::Revert { group, server } => {
             let parts = client.snapshot_revert(GroupName::new(group), server.map(ServerName::new)).await?;

@@ -41,7 +41,7 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
         }
         for copy in &volume.copies {
             let problem = copy.here.as_ref().map(|here| here.problem.as_str()).unwrap_or_default();
-            if let Some(remedy) = remedy(problem) {
+            if let Some(remedy) = remedy_for(problem, volume.name.as_str(), copy) {
                 text += &format!("{} on {}: {remedy}\n", volume.name, copy.server);
             }
         }
@@ -161,7 +161,7 @@ pub(super) fn detail_with_io(volume: &VolumeStatus, io: &[ReplicaIo], color: boo
     }
     for copy in &volume.copies {
         text += &format!("\n{}\n", Style::Bold.paint(copy.server.as_str(), color));
-        text += &copy_detail(copy, color);
+        text += &copy_detail(volume.name.as_str(), copy, color);
         text.extend(io.iter().find(|io| io.server == copy.server.as_str()).map(io_detail));
     }
     text
@@ -182,7 +182,13 @@ fn io_detail(io: &ReplicaIo) -> String {
         )
 }
 
-fn copy_detail(copy: &CopyStatus, color: bool) -> String {
+/// The remedy for a replica's problem, with a command that can be pasted.
+fn remedy_for(problem: &str, volume: &str, copy: &CopyStatus) -> Option<String> {
+    let server = format!(" --server {}`", copy.server);
+    Some(remedy(problem)?.replace(" NAME", &format!(" {volume}")).replace(" --server SERVER`", &server))
+}
+
+fn copy_detail(volume: &str, copy: &CopyStatus, color: bool) -> String {
     let mut text = String::new();
     let mut line = |key: &str, value: String| {
         if !value.is_empty() {
@@ -199,7 +205,7 @@ fn copy_detail(copy: &CopyStatus, color: bool) -> String {
     line("disk", style_of(here.disk).paint(&here.disk.to_string(), color));
     line("link", format!("{} ({})", copy.link, copy.colour));
     line("problem", here.problem.clone());
-    line("remedy", remedy(&here.problem).unwrap_or_default().to_owned());
+    line("remedy", remedy_for(&here.problem, volume, copy).unwrap_or_default());
     line("size", if here.size == 0 { String::new() } else { bytes(here.size) });
     line("epoch", format!("{}, generation {}", here.epoch.0, here.generation.0));
     line("device", here.device.as_ref().map(|path| path.display().to_string()).unwrap_or_default());
