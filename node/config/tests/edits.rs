@@ -210,6 +210,16 @@ fn types_pools_and_monitors_are_added_and_changed() {
 }
 
 #[test]
+fn the_only_member_of_a_group_is_not_removed_and_the_error_says_what_to_do() {
+    let mut config = parse(include_str!("../../../deploy/samples/proxy.toml"), "proxy.toml").unwrap().config;
+    let errors = edit_delete(&config, Kind::Resource, "front-ip").unwrap_err();
+    assert!(errors.to_string().contains("remove the whole group"), "{errors}");
+    let members = &mut config.groups.get_mut(&"front".into()).unwrap().resources;
+    members.insert("second".into(), members[&"front-ip".into()].clone());
+    assert!(edit_delete(&config, Kind::Resource, "front-ip").is_ok());
+}
+
+#[test]
 fn objects_with_dependents_are_not_removed() {
     let config = cluster();
     for (kind, name, by) in [

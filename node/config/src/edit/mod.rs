@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use tasuki_core::{
     config::{
-        ClusterConfig, MonitorConfig,
+        ClusterConfig, GroupConfig, MonitorConfig,
         graph::{Subject, dependents_of},
         type_tree::TypeTree,
     },
@@ -169,6 +169,13 @@ pub fn edit_delete(config: &ClusterConfig, kind: Kind, name: &str) -> Result<Clu
             .found(needed.join(", "))
             .expected("no references to it")
             .remedy("change or delete these first");
+        return Err(ConfigErrors::one(problem));
+    }
+    let has_only_it = |group: &GroupConfig| group.resources.keys().map(|it| it.as_str()).eq([name]);
+    if let Some((group, _)) = config.groups.iter().find(|(_, it)| kind == Kind::Resource && has_only_it(it)) {
+        let message = format!("resource {name} is the only member of the group {group}");
+        let problem = Problem::without_location(Code::StillNeeded, &source, message)
+            .remedy("remove the whole group from the output of `tasuki config show`, and push that file");
         return Err(ConfigErrors::one(problem));
     }
     all.remove(at);
