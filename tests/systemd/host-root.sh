@@ -19,6 +19,8 @@ for link in bin lib lib64 sbin; do ln -s "usr/$link" "$link"; done
 for name in alternatives group ld.so.cache login.defs nsswitch.conf os-release pam.d passwd protocols security services; do
     [ ! -e "/etc/$name" ] || cp -a "/etc/$name" etc/
 done
+# cp would leave some of the parents open only to root.
+for path; do mkdir -p ".${path%/*}"; done
 [ $# = 0 ] || cp -a --parents "$@" .
 sed 's/:.*/:*:1::::::/' etc/passwd >etc/shadow
 echo "127.0.0.1 localhost" >etc/hosts

@@ -29,11 +29,8 @@ impl Newer {
     /// Links it where Debian has its version, and where the pages have version 18. Returns its major version.
     fn install(&self, site: &Site, machine: &str) -> String {
         let prefix = &self.prefix;
-        // The copy's parent directories are open only to root.
         let link = format!(
-            "directory={prefix}
-             while [ $directory != / ]; do chmod a+rx $directory; directory=$(dirname $directory); done
-             version=$({prefix}/bin/postgres --version | grep -oE '[0-9]+' | head -n 1)
+            "version=$({prefix}/bin/postgres --version | grep -oE '[0-9]+' | head -n 1)
              for name in $version 18; do test -e {BIN}/../../$name || ln -s {prefix} {BIN}/../../$name; done
              echo $version"
         );
