@@ -180,7 +180,7 @@ impl Inner {
     }
 
     pub async fn read(&self) -> Result<Arc<State>, RegistryError> {
-        propose::read(&self.context).await
+        propose::read_patiently(&self.context).await
     }
 
     pub async fn propose(

@@ -140,6 +140,22 @@ pub fn read(context: &Arc<Context>) -> BoxFuture<'_, Result<Arc<State>, Registry
     })
 }
 
+/// Like [`read`], for a client. It tries again for up to [`LIMIT`] in all, because a broken connection to a lost leader,
+/// or one unanswered round of heartbeats, does not show that the cluster has no quorum.
+pub(crate) async fn read_patiently(context: &Arc<Context>) -> Result<Arc<State>, RegistryError> {
+    let deadline = tokio::time::Instant::now() + LIMIT;
+    let mut outcome = read(context).await;
+    while outcome.is_err() {
+        let again = async {
+            tokio::time::sleep(MAX_REPEAT_INTERVAL).await;
+            read(context).await
+        };
+        let Ok(later) = tokio::time::timeout_at(deadline, again).await else { break };
+        outcome = later;
+    }
+    outcome
+}
+
 fn read_error(why: &str) -> RegistryError {
     RegistryError::NoQuorum(format!("this cannot be read now ({why})"))
 }

@@ -300,3 +300,21 @@ async fn actors_that_die_disturb_no_service() {
     cluster.move_to("web", &"mimi".into()).await;
     cluster.assert_one_owner_at_a_time();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_read_outlasts_a_short_loss_of_the_quorum_but_not_a_long_one() {
+    for (seconds, succeeds) in [(2, true), (20, false)] {
+        let cluster = TestCluster::form(config(3, Duration::from_secs(1))).await;
+        cluster.until_whole().await;
+        let leader = cluster.leader().unwrap();
+        cluster.isolate(std::slice::from_ref(&leader));
+        let (node, began) = (cluster.node(&leader).unwrap(), Instant::now());
+        let heal = async {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            cluster.heal();
+        };
+        let ((read, took), ()) = tokio::join!(async { (node.read().await.map(drop), began.elapsed()) }, heal);
+        assert_eq!(read.is_ok(), succeeds, "{read:?}");
+        assert!(took < Duration::from_secs(6), "{took:?}");
+    }
+}
