@@ -1,6 +1,6 @@
 //! A push or a shutdown is refused if it would harm a running service, and accepted otherwise.
 
-use std::{fs, net::IpAddr};
+use std::{fs, net::IpAddr, os::unix::fs::PermissionsExt as _};
 
 use tasuki_tests::{
     hosts::{Cluster, ClusterOptions, GROUP, SERVERS, await_true, witness::Witness},
@@ -18,12 +18,14 @@ fn run(cluster: &Cluster, server: usize, args: &[&str]) -> (Option<i32>, String)
     (done.status.code(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned())
 }
 
+/// Pushes `config`, and returns all that the command printed.
 #[track_caller]
-fn assert_push(cluster: &Cluster, config: &str, code: i32, part: &str) {
+fn assert_push(cluster: &Cluster, config: &str, code: i32, part: &str) -> String {
     let file = cluster.lab().folder().join("changed.toml");
     fs::write(&file, config).unwrap();
     let (exit, output) = run(cluster, 0, &["config", "push", "--yes", file.to_str().unwrap()]);
     assert!(exit == Some(code) && output.contains(part), "{exit:?}: {output}");
+    output
 }
 
 fn address(address: impl Into<IpAddr>) -> String {
@@ -94,6 +96,28 @@ fn an_agent_refuses_a_push_only_for_new_parameters_that_it_can_judge() {
     assert_push(&cluster, &stopped(both), 0, "may only miss a dependency");
     assert_push(&cluster, &stopped(&nginx.replace("10s", "20s")), 0, "the push does not cause this");
     assert_push(&cluster, &stopped(&nginx.replace("nginx.conf", "none.conf")), 4, "its agent refuses it");
+}
+
+#[test]
+fn a_push_warns_of_new_parameters_that_the_agent_did_not_check_in_time() {
+    if skips(Lab::impossible().or_else(|| missing_for_agents(&["nginx"]))) {
+        return;
+    }
+    let cluster = Cluster::start(ClusterOptions::new().unwrap()).unwrap();
+    // `validate-all` asks this program for its version, and gets no answer.
+    let program = cluster.lab().folder().join("slow-nginx");
+    fs::write(&program, "#!/bin/sh\nexec sleep 600\n").unwrap();
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+    let nginx = format!(
+        "[[group.resource]]\nname = \"pages\"\ntype = \"ocf:heartbeat:nginx\"\nparameters = {{ httpd = {program:?} }}\n"
+    );
+    let config = with_group(&cluster, &SERVERS[..1], "manual", &nginx);
+
+    let warning = "kiki: resource pages (ocf:heartbeat:nginx): its agent could not check it";
+    assert_push(&cluster, &config, 0, warning);
+    // A slow agent does not add a warning to every later push.
+    let unrelated = assert_push(&cluster, &format!("{config}{}", address(floating_v4(7))), 0, "applied");
+    assert!(!unrelated.contains("resource pages"), "{unrelated}");
 }
 
 #[test]

@@ -43,7 +43,7 @@ use tasuki_actors::{
     ports::{AgentError, ContainmentReport, Reload, ResourceAgent, ResourceRequest, RunStatus},
 };
 use tasuki_app::{
-    internal::rehearsal::Scope,
+    internal::{push_findings::PushFindings, rehearsal::Scope},
     ports::{NewRequirements, ResourceCheck, ResourceFinding},
     types::AttributeView,
 };
@@ -469,7 +469,11 @@ impl ResourceCheck for SystemAgent {
     }
 
     async fn findings(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
-        let mut found = self.ocf.problems(groups).await;
+        self.validate(groups).await.findings
+    }
+
+    async fn validate(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> PushFindings {
+        let mut validation = self.ocf.validate(groups).await;
         for (group, unit) in groups {
             for (name, resource) in &unit.resources {
                 let agent = match &resource.kind {
@@ -481,14 +485,14 @@ impl ResourceCheck for SystemAgent {
                     None => Vec::new(),
                 };
                 unfit.extend(end_points::check_template(name, resource).await);
-                found.extend(unfit.into_iter().map(|why| ResourceFinding {
+                validation.findings.extend(unfit.into_iter().map(|why| ResourceFinding {
                     resource: Some(name.clone()),
                     message: format!("resource {name} (group {group}): {why}"),
                     presumes_dependencies: false,
                 }));
             }
         }
-        found
+        validation
     }
 
     async fn rehearse(&self, scope: Scope<'_>) -> Rehearsal {

@@ -47,7 +47,12 @@ use tasuki_identity::{Identity, JoinGrant, Token};
 use tokio::sync::{broadcast, watch};
 
 pub use self::fleet::Fleet;
-use super::{error::AppError, internal::rehearsal::Scope, support_bundle::FileChunk, types::AttributeView};
+use super::{
+    error::AppError,
+    internal::{push_findings::PushFindings, rehearsal::Scope},
+    support_bundle::FileChunk,
+    types::AttributeView,
+};
 
 /// This node's actor tree. Outside tests, always a [`NodeHandle`].
 #[async_trait]
@@ -331,6 +336,11 @@ pub trait ResourceCheck: Send + Sync + 'static {
     async fn findings(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
         let finding = |message| ResourceFinding { resource: None, message, presumes_dependencies: false };
         self.unfit(groups).await.into_iter().map(finding).collect()
+    }
+    /// Like [`ResourceCheck::findings`], and also names the resources that could not be checked.
+    #[doc(hidden)]
+    async fn validate(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> PushFindings {
+        PushFindings { findings: self.findings(groups).await, unchecked: Vec::new() }
     }
     /// Does the harmless half of each resource's start. It includes what [`ResourceCheck::findings`] checks.
     #[doc(hidden)]

@@ -11,6 +11,7 @@ use std::{
 
 use futures::future::join_all;
 use tasuki_app::{
+    internal::push_findings::PushFindings,
     ocf_parameters::{mismatches, missing},
     ports::ResourceFinding,
     shim,
@@ -303,7 +304,7 @@ impl OcfAgents {
     }
 
     /// Why these OCF resources cannot run here: a missing agent or required parameter, or a failed `validate-all`.
-    pub(super) async fn problems(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> Vec<ResourceFinding> {
+    pub(super) async fn validate(&self, groups: &BTreeMap<GroupName, GroupConfig>) -> PushFindings {
         let mut seen = BTreeSet::new();
         // Instances of one resource are identical, so check only one.
         let all: Vec<_> =
@@ -312,26 +313,38 @@ impl OcfAgents {
         let metadata_by_type = types.into_iter().map(|name| async move { (name, self.metadata(name).await) });
         let metadata_by_type: BTreeMap<&TypeName, Result<AgentMetadata, Fault>> =
             join_all(metadata_by_type).await.into_iter().collect();
-        let found = all.iter().filter_map(|one| {
-            let metadata = metadata_by_type.get(&one.typed.name)?;
-            Some(async move {
-                let mut faults = self.faults(one, metadata, None).await;
-                faults.retain(|fault| !fault.cause.is_tolerable());
-                let presumes_dependencies = faults.iter().any(|fault| fault.cause == Cause::Parameters);
-                let mut found: Vec<String> = faults.into_iter().map(|fault| fault.why).collect();
-                // A mismatch alone is only a warning, but it may explain a refusal.
-                if let (Ok(metadata), false) = (metadata, found.is_empty()) {
-                    found.extend(mismatches(&to_views(&one.typed.name, metadata), &one.typed));
-                }
-                let finding = |what: String| ResourceFinding {
-                    resource: Some(one.name.clone()),
-                    message: format!("resource {} ({}): {what} (TSK-1080)", one.name, one.typed.name),
-                    presumes_dependencies,
-                };
-                found.into_iter().map(finding).collect::<Vec<_>>()
-            })
-        });
-        join_all(found).await.into_iter().flatten().collect()
+        let checks =
+            all.iter().filter_map(|one| Some(self.validate_one(one, metadata_by_type.get(&one.typed.name)?)));
+        let mut validation = PushFindings::default();
+        for PushFindings { findings, unchecked } in join_all(checks).await {
+            validation.findings.extend(findings);
+            validation.unchecked.extend(unchecked);
+        }
+        validation
+    }
+
+    async fn validate_one(
+        &self,
+        one: &OcfResource<'_>,
+        metadata: &Result<AgentMetadata, Fault>,
+    ) -> PushFindings {
+        let (tolerated, faults): (Vec<_>, Vec<_>) =
+            self.faults(one, metadata, None).await.into_iter().partition(|fault| fault.cause.is_tolerable());
+        let presumes_dependencies = faults.iter().any(|fault| fault.cause == Cause::Parameters);
+        let mut reasons: Vec<String> = faults.into_iter().map(|fault| fault.why).collect();
+        // A mismatch alone is only a warning, but it may explain a refusal.
+        if let (Ok(metadata), false) = (metadata, reasons.is_empty()) {
+            reasons.extend(mismatches(&to_views(&one.typed.name, metadata), &one.typed));
+        }
+        let finding = |what: String| ResourceFinding {
+            resource: Some(one.name.clone()),
+            message: format!("resource {} ({}): {what}", one.name, one.typed.name),
+            presumes_dependencies,
+        };
+        PushFindings {
+            findings: reasons.into_iter().map(|why| finding(format!("{why} (TSK-1080)"))).collect(),
+            unchecked: tolerated.into_iter().map(|fault| finding(fault.why)).collect(),
+        }
     }
 
     /// Whether the agent can reload these parameters while the resource runs.

@@ -23,6 +23,7 @@ use crate::{
     App,
     agent_check::{fence_problems, ocf_warnings, problem},
     error::Problem,
+    internal::push_findings::PushFindings,
     ports::{NewRequirements, ResourceCheck},
 };
 
@@ -32,6 +33,7 @@ const STORED_REMEDY: &str = "the push does not cause this; correct it before tha
 pub(crate) const FSTAB_REMEDY: &str = "remove that entry, or give it `noauto` and no automount";
 const UNCERTAIN_REMEDY: &str =
     "the agent may only miss a dependency that does not run there; test it with `tasuki group move`";
+const UNCHECKED_REMEDY: &str = "the server may be busy; `tasuki check --now` asks the agent again";
 
 impl App {
     /// The requirements of this server's groups, resources and fencing devices that it does not meet, and warnings.
@@ -40,18 +42,18 @@ impl App {
         let push = LocalPush { state: &state, units: &units, server: &here };
         let (mine, stored) = (local_part(config, &units, &here), state.config());
         let resources = async {
-            let Some(check) = self.resources.as_deref() else { return (Vec::new(), Vec::new(), Vec::new()) };
+            let Some(check) = self.resources.as_deref() else { return Default::default() };
             let new = new_requirements(&state, mine.clone(), &here);
-            let (findings, mismatches, mut unmet) = join3(
-                check.findings(&mine.groups),
+            let (validation, mismatches, mut unmet) = join3(
+                check.validate(&mine.groups),
                 ocf_warnings(check, &new.groups),
                 address_conflicts(check, push),
             )
             .await;
             unmet.extend(check.lacks(new).await);
-            (findings, mismatches, unmet)
+            (validation, mismatches, unmet)
         };
-        let (fences, (findings, mismatches, unmet)) =
+        let (fences, (PushFindings { findings, unchecked }, mismatches, unmet)) =
             join(fence_problems(config, stored.as_ref()), resources).await;
         let (mut warnings, refused): (Vec<_>, Vec<_>) = fences.into_iter().partition(|found| found.warning);
         let warning = |message: &str, remedy: &str| {
@@ -79,6 +81,11 @@ impl App {
                     warnings.push(warning(&found.message, STORED_REMEDY))
                 }
                 _ => problems.push(found.message),
+            }
+        }
+        for found in unchecked {
+            if !found.resource.as_ref().is_some_and(|name| unchanged.contains(name)) {
+                warnings.push(warning(&found.message, UNCHECKED_REMEDY));
             }
         }
         for (name, message) in in_fstab {

@@ -3,6 +3,7 @@
 
 pub mod config_history;
 pub mod database;
+pub mod push_findings;
 pub mod rehearsal;
 pub mod request;
 mod takeover;
