@@ -466,7 +466,7 @@ fn r47_haproxy_that_is_reloaded_from_a_shell_is_neither_restarted_nor_left_behin
     let second = reload();
     it.until("the adoption", || Fixture::is_in(second, "proxy.front"));
     let third = reload();
-    assert!(it.group("proxy").unwrap().failed_at_ms.is_empty());
+    assert!(it.group("proxy").unwrap().failed_at_ms.is_empty(), "{}", it.cluster.last_words(40));
     assert_eq!(it.tasuki(&["group", "move", "proxy", "--to", SERVERS[1]]).0, 0);
     assert!(!it.pids(&config).contains(&third));
 }
