@@ -248,8 +248,12 @@ impl Site {
     /// Simulates a power loss: the machine falls silent first.
     pub fn power_off(&mut self, name: &str) {
         let at = self.position(name);
-        for (_, _, port) in self.machines[at].0.cables() {
-            let _gone_if_its_init_was_killed = self.client.ip(&format!("link del {port}\n"));
+        // The machine notices a deleted port, and could report that over its other network. So all ports leave their
+        // switches first, which it does not notice.
+        for action in ["set nomaster", "del"] {
+            for (_, _, port) in self.machines[at].0.cables() {
+                let _gone_if_its_init_was_killed = self.client.ip(&format!("link {action} dev {port}\n"));
+            }
         }
         self.machines[at].1 = None;
     }
