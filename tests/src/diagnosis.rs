@@ -26,6 +26,8 @@ const GROUPS: usize = 3;
 const OUTPUT_LINES: usize = 60;
 /// The most lines that are shown of the log of a node that does not answer.
 const LOG_LINES: usize = 5;
+/// The most lines that are shown of each server's log after a panic.
+const LOG_LINES_AFTER_PANIC: usize = 25;
 /// The most characters in a line.
 const WIDTH: usize = 400;
 
@@ -51,6 +53,21 @@ impl Registration {
     pub fn new(name: &str, data: PathBuf, log: PathBuf) -> Self {
         registered().push(Server { name: name.to_owned(), data: data.clone(), log });
         Self { data }
+    }
+
+    /// Prints the end of the server's log if the test is panicking. Call it before the server is stopped, which would
+    /// add lines that have nothing to do with the failure.
+    pub fn print_log_if_panicking(&self) {
+        if !thread::panicking() {
+            return;
+        }
+        if let Some(server) = registered().iter().find(|server| server.data == self.data) {
+            eprint!(
+                "the log of {} ends with:\n{}",
+                server.name,
+                end_of_log(&server.log, LOG_LINES_AFTER_PANIC)
+            );
+        }
     }
 }
 
@@ -108,7 +125,7 @@ impl Diagnosis {
                 Ok(status) => answers.push((server, status)),
                 Err(error) => {
                     report += &format!("{} does not answer ({error}); its log ends with:\n", server.name);
-                    report += &end_of_log(&server.log);
+                    report += &end_of_log(&server.log, LOG_LINES);
                 }
             }
         }
@@ -173,10 +190,10 @@ fn tasuki(data: &Path, args: &[&str]) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-fn end_of_log(log: &Path) -> String {
+fn end_of_log(log: &Path, lines: usize) -> String {
     let bytes = fs::read(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    indented(text.lines().skip(text.lines().count().saturating_sub(LOG_LINES)))
+    indented(text.lines().skip(text.lines().count().saturating_sub(lines)))
 }
 
 fn indented<'a>(lines: impl Iterator<Item = &'a str>) -> String {

@@ -462,6 +462,7 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        self.registrations.iter().for_each(Registration::print_log_if_panicking);
         for server in 0..self.size() {
             // A machine that cannot be powered off now is removed with the lab.
             let _ = self.power_off(server);

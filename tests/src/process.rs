@@ -162,7 +162,7 @@ pub struct Server {
     data: PathBuf,
     guard: Option<Child>,
     settings: Vec<(&'static str, String)>,
-    _registration: Registration,
+    registration: Registration,
 }
 
 impl Server {
@@ -170,7 +170,7 @@ impl Server {
     #[must_use]
     pub fn new(name: &str, data: PathBuf) -> Self {
         let registration = Registration::new(name, data.clone(), log_file(&data));
-        Self { name: name.to_owned(), data, guard: None, settings: Vec::new(), _registration: registration }
+        Self { name: name.to_owned(), data, guard: None, settings: Vec::new(), registration }
     }
 
     /// Sets an environment variable from the next start, as `/etc/default/tasuki` would.
@@ -264,6 +264,7 @@ fn log_file(data: &Path) -> PathBuf {
 
 impl Drop for Server {
     fn drop(&mut self) {
+        self.registration.print_log_if_panicking();
         // Errors cannot be reported from `drop`.
         let _ = self.stop();
         network::remove_groups_of(&self.data);
