@@ -125,6 +125,8 @@ fn r50_an_incomplete_copy_is_never_the_source_and_a_half_copied_replica_returns_
         .unwrap();
     disk.command("rebuild", &["--full", "--no-wait"]).unwrap();
     await_copied_block();
+    // On a slow host, the resync would finish before the group has stopped.
+    disk.command("pause", &[]).unwrap();
     tasuki("group stop copied-group").unwrap();
     let refusal = force().unwrap_err().to_string();
     assert!(
