@@ -59,7 +59,8 @@ fn a_cluster_is_described_from_nothing_without_a_cluster() {
 #[test]
 fn a_running_cluster_is_changed_by_its_plan() {
     let mut trio = Trio::new().unwrap();
-    trio.servers.iter_mut().for_each(|server| server.set("TASUKI_WEB", "on"));
+    // A page whose server is slow to answer moves to another server's web manager, at any point of the script.
+    trio.servers[0].set("TASUKI_WEB", "on");
     let config = trio.subnet.config("build", &web(trio.subnet).unwrap());
     trio.found_all(&config).unwrap();
     let link = succeeded(&trio.servers[0].tasuki(&["web", "login"]).unwrap()).unwrap();
