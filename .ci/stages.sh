@@ -3,7 +3,7 @@
 
 # `without-root` has no profile of its own: it runs the tests of `waiting` as an ordinary user.
 ci_stages=(computing without-root waiting timing chaos other)
-whole_stages=(scenarios load disk-load seeds upgrades containers machines)
+whole_stages=(searches scenarios load disk-load seeds upgrades containers machines)
 
 is_stage() { [[ $1 != *" "* && " ${ci_stages[*]} ${whole_stages[*]} " == *" $1 "* ]]; }
 

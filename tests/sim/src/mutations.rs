@@ -18,11 +18,11 @@ pub struct Mutation {
     pub within: Option<u64>,
 }
 
-/// Mutations that need more runs are tested by `just mutations`, not in CI.
+/// Mutations that need more runs are tested only by `just mutations`.
 pub const MAX_CI_RUNS: u64 = 12;
 
 impl Mutation {
-    /// Whether CI tests this mutation.
+    /// Whether `.ci/tests searches` tests this mutation.
     #[must_use]
     pub fn is_quick(&self) -> bool {
         self.within.is_some_and(|within| within <= MAX_CI_RUNS)
