@@ -42,8 +42,9 @@ use crate::{
 
 /// The delay of the pass after a start, by which most daemons have written their pid files.
 const AFTER_START: Duration = Duration::from_secs(1);
-/// How long a stop or a restart waits for the search.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a stop or a restart waits for the search, in case a pid file is on a hung disk. It must be far more than an
+/// overloaded server needs: a search that is given up restarts a reloaded daemon, or leaves it running after a stop.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of a resource's processes that are read, oldest first.
 const MAX_DESCRIBED_PROCESSES: usize = 8;
 
@@ -190,7 +191,12 @@ impl EscapeSearch {
 
     /// The running process that has replaced a resource's daemon.
     pub(super) fn successor(&self, name: &Name) -> Option<ProcessId> {
-        self.records.escape_of(name)?.successor.filter(ProcessId::is_alive)
+        self.last_successor(name).filter(ProcessId::is_alive)
+    }
+
+    /// The same, although it may have ended.
+    pub(super) fn last_successor(&self, name: &Name) -> Option<ProcessId> {
+        self.records.escape_of(name)?.successor
     }
 
     /// The processes of the start command are not the daemon, so the watch begins again.

@@ -28,7 +28,7 @@ impl Launcher {
                 }
             };
             // A crash is reported without the delay of a search.
-            match if status.success() { launcher.find_successor(&name).await } else { None } {
+            match if status.success() { launcher.find_successor(&name, None).await } else { None } {
                 Some(successor) => launcher.follow(&name, successor).await,
                 None => format!("{}{}", describe(status), output.last_output()),
             }
@@ -64,16 +64,25 @@ impl Launcher {
         loop {
             self.record_main_process(name, process);
             wait_for_exit(process).await;
-            match self.find_successor(name).await.filter(|successor| *successor != process) {
+            match self.find_successor(name, Some(process)).await.filter(|successor| *successor != process) {
                 Some(successor) => process = successor,
                 None => return "it ended (adopted: its exit code is unknown)".to_owned(),
             }
         }
     }
 
-    async fn find_successor(&self, name: &Name) -> Option<ProcessId> {
-        self.search_now(name).await;
-        self.search.successor(name)
+    /// A second reload may end a successor as soon as it is found, so each one that has `ended` gets a search of its own.
+    async fn find_successor(&self, name: &Name, mut ended: Option<ProcessId>) -> Option<ProcessId> {
+        loop {
+            self.search_now(name).await;
+            let successor = self.search.last_successor(name)?;
+            if successor.is_alive() {
+                return Some(successor);
+            }
+            if ended.replace(successor) == Some(successor) {
+                return None;
+            }
+        }
     }
 
     /// Lets the next node adopt a successor. If this fails, that node restarts the program.

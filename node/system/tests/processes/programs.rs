@@ -3,6 +3,8 @@
 use std::{
     collections::BTreeMap,
     fs,
+    io::Read as _,
+    process::{Command, Stdio},
     time::{Duration, Instant},
 };
 
@@ -38,6 +40,7 @@ pub const TESTS: &[Test] = &[
     ("a_failed_first_start_leaves_no_stop_command_to_run", failed_first_start),
     ("what_has_ended_is_started_anew_and_not_taken_for_up", restart_of_a_daemon),
     ("a_daemon_that_left_its_control_group_is_brought_back", brought_back),
+    ("r47_a_slow_search_still_finds_the_successor_of_a_reloaded_daemon", slow_search),
     ("what_another_service_manager_runs_is_not_up", lives_elsewhere),
     ("postgres_without_its_disk_is_ended_by_its_script", postgres_without_its_disk),
     ("what_ignores_sigterm_is_killed_after_the_stop_timeout", stubborn),
@@ -383,6 +386,48 @@ fn brought_back() {
     block_on(dirs.launcher().stop(resource.program())).unwrap();
     assert_eq!(fs::read_to_string(elsewhere.join("cgroup.procs")).unwrap(), "");
     fs::remove_dir(elsewhere).unwrap();
+}
+
+/// Takes a lease on a file, for which every `open` then waits, and prints a line. It ends three seconds later.
+const DELAY_READERS: &str = r#"$SIG{IO} = "IGNORE"; $| = 1; my ($F_SETLEASE, $F_WRLCK) = (1024, 1);
+    open(my $file, "<", $ARGV[0]) or die; 1 until fcntl($file, $F_SETLEASE, $F_WRLCK); print "\n"; sleep 3"#;
+
+fn slow_search() {
+    let dirs = ServerDirs::new(false);
+    if dirs.confinement().is_marked() {
+        return println!("skipped, because no control groups can be made here");
+    }
+    let daemon = dirs.script("daemon.sh", "trap 'exit 0' TERM; echo $$ >$1; while :; do sleep 0.05; done");
+    let pid_file = dirs.path().join("daemon.pid");
+    let pid_in_file = || fs::read_to_string(&pid_file).ok()?.trim().parse::<i32>().ok();
+    let mut config = config(&daemon, false);
+    config.start.push(pid_file.display().to_string());
+    let (resource, launcher) = (Resource::new(config), dirs.launcher());
+    let mut ended = resource.start(&launcher).unwrap().unwrap();
+    let original = eventually("the pid file", pid_in_file).to_string();
+    // One pass finds the daemon, and no later one runs.
+    block_on(async {
+        tokio::select! {
+            () = launcher.tend() => unreachable!(),
+            () = launcher.recapture() => {}
+        }
+    });
+
+    // The shell stays, as an operator's does.
+    let reload = format!("{} {} -sf {original}; :", daemon.display(), pid_file.display());
+    let mut shell = Command::new("bash").args(["-c", &reload]).spawn().unwrap();
+    let successor = eventually("the reload", || pid_in_file().filter(|pid| pid.to_string() != original));
+    let mut lease = Command::new("perl");
+    let mut lease = lease.args(["-e", DELAY_READERS]).arg(&pid_file).stdout(Stdio::piped()).spawn().unwrap();
+    lease.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+    assert!(Command::new("kill").arg(&original).status().unwrap().success());
+    assert!(lease.wait().unwrap().success());
+
+    eventually("the adoption", || resource.members(&dirs).contains(&successor).then_some(()));
+    let report = ended.try_recv();
+    block_on(launcher.stop(resource.program())).unwrap();
+    shell.wait().unwrap();
+    assert!(report.is_err(), "it is reported as ended: {report:?}");
 }
 
 fn lives_elsewhere() {
