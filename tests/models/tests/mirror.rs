@@ -183,3 +183,57 @@ fn r33_a_mirror_that_acknowledges_at_the_flush_loses_no_flushed_write() {
     assert!(without(|rules| rules.write_waits_for_own_disk = false).0.is_some());
     assert!(without(|rules| rules.records_unflushed = false).0.is_some());
 }
+
+mod replica_sets {
+    use tasuki_models::{
+        replica_sets::{Budget, ReplicaSets, Rules, Servers},
+        walk::walk,
+    };
+
+    const PAIR: Servers = 0b011;
+    const THREE: Servers = 0b111;
+    const FAULTS: Budget = Budget { writes: 2, faults: 3, switchovers: 0, pushes: 0 };
+    const SWITCHOVERS: Budget = Budget { writes: 2, faults: 1, switchovers: 2, pushes: 0 };
+    const CHANGES: Budget = Budget { writes: 1, faults: 1, switchovers: 1, pushes: 2 };
+
+    const UNEQUAL: Option<&str> = Some("replicas in sync are equal");
+    const FEWER: Option<&str> = Some("planned work keeps the up-to-date replicas");
+
+    /// The property that is violated after `change` has disabled a rule.
+    fn violation(initial: Servers, budget: Budget, change: fn(&mut Rules)) -> Option<&'static str> {
+        let mut rules = Rules::ALL;
+        change(&mut rules);
+        let walk =
+            walk(&format!("{initial:04b}, {budget:?}"), ReplicaSets { rules, initial, budget }, usize::MAX);
+        assert!(walk.broken.is_some() || walk.never.is_empty(), "never: {:?}", walk.never);
+        walk.broken.map(|(property, _)| property)
+    }
+
+    #[test]
+    fn r62_three_replicas_stay_equal_without_a_full_comparison() {
+        let without = |change| violation(THREE, FAULTS, change);
+        assert_eq!(without(|_| ()), None);
+        assert_eq!(without(|rules| rules.secondaries_mark_writes = false), UNEQUAL);
+        assert_eq!(without(|rules| rules.target_marks_resync = false), UNEQUAL);
+        assert_eq!(without(|rules| rules.confirms_after_flush = false), UNEQUAL);
+        assert_eq!(without(|rules| rules.keeps_later_writes = false), UNEQUAL);
+        assert_eq!(violation(THREE, SWITCHOVERS, |_| ()), None);
+        assert_eq!(violation(THREE, SWITCHOVERS, |rules| rules.confirms_at_close = false), FEWER);
+    }
+
+    #[test]
+    fn r52_a_change_of_the_set_loses_no_write_and_no_redundancy() {
+        assert_eq!(violation(PAIR, CHANGES, |_| ()), None);
+        let without = |change| violation(THREE, CHANGES, change);
+        assert_eq!(without(|_| ()), None);
+        assert!(without(|rules| rules.compares_newcomers = false).is_some());
+        assert_eq!(without(|rules| rules.refuses_fewer_replicas = false), FEWER);
+    }
+
+    #[test]
+    #[ignore = "minutes and gigabytes: just model"]
+    fn further() {
+        let budget = Budget { writes: 2, faults: 2, switchovers: 1, pushes: 2 };
+        assert_eq!([PAIR, THREE].map(|initial| violation(initial, budget, |_| ())), [None; 2]);
+    }
+}
