@@ -26,6 +26,7 @@ mod fault_mirror_planned;
 mod fault_mirror_process;
 mod fault_mirror_replicas;
 mod fault_mirror_split_brain;
+mod fault_mirror_three;
 mod fault_monitors;
 mod fault_paf;
 mod fault_partitions;

@@ -14,7 +14,10 @@ use tasuki_config::MOST_SHOWN;
 use tasuki_core::{
     config::ClusterConfig,
     ids::{ResourceName, Revision, ServerName},
-    internal::standby_cluster::ignoring_upstream,
+    internal::{
+        replica_sets::{LostRedundancy, lost_redundancy},
+        standby_cluster::ignoring_upstream,
+    },
     registry::{Author, Command, Key, Level, Proposal, Reply, State, apply, level},
 };
 use tasuki_storage::json::Json;
@@ -226,6 +229,7 @@ impl App {
             // Use the old endpoints: a server whose endpoint changes opens the new one at once, and closes the
             // old one only at its next start.
             let servers = self.check_on_all_servers(state, &config, "", revision, &mut warnings).await;
+            warnings.extend(missed_validations(&checked, &servers));
             Ok(Push { revision: Some(revision), servers, warnings, consequences })
         })
     }
@@ -359,6 +363,37 @@ fn refusal_reasons(servers: &[ServerPush]) -> Option<String> {
     (!reasons.is_empty()).then(|| summarise_problems(&reasons))
 }
 
+/// A warning for each server that has the configuration, but did not answer its validation. One that still does not
+/// answer is listed as unreachable anyway.
+fn missed_validations(checked: &[ServerPush], applied: &[ServerPush]) -> Vec<Problem> {
+    let is_unreachable = |pushes: &[ServerPush], server: &ServerName| {
+        pushes.iter().any(|push| push.server == *server && push.result == PushResult::Unreachable)
+    };
+    let servers = applied.iter().map(|push| &push.server);
+    let missed = servers.filter(|server| is_unreachable(checked, server) && !is_unreachable(applied, server));
+    let warning = |server| {
+        let message =
+            format!("{server} did not answer in time, so the configuration was not validated there");
+        server_warning(
+            message,
+            "run `tasuki check --now` to see whether that server can run its groups".to_owned(),
+        )
+    };
+    missed.map(warning).collect()
+}
+
+/// A warning about one server, which has no place in the file.
+fn server_warning(message: String, remedy: String) -> Problem {
+    Problem {
+        code: LOCAL_FAULT.to_owned(),
+        rendered: format!("warning[{LOCAL_FAULT}]: {message}\n  = remedy: {remedy}"),
+        message,
+        remedy,
+        warning: true,
+        ..Problem::default()
+    }
+}
+
 fn to_server_push(
     server: &ServerName,
     answer: Option<Result<LocalCheck, String>>,
@@ -395,7 +430,10 @@ fn would_accept(state: &State, by: &Caller, command: Command) -> Result<State, A
     };
     let mut copy = state.clone();
     match apply(&mut copy, &proposal) {
-        Reply::Applied { .. } => refuse_late_upstream(state, &copy).map(|()| copy),
+        Reply::Applied { .. } => {
+            refuse_late_upstream(state, &copy)?;
+            refuse_lost_redundancy(state, &copy).map(|()| copy)
+        }
         Reply::Refused(refusal) => Err(AppError::Refused(refusal)),
     }
 }
@@ -408,6 +446,22 @@ fn refuse_late_upstream(before: &State, after: &State) -> Result<(), AppError> {
         code: "TSK-1988".to_owned(),
         message: format!("{name} has had a primary of its own, so it cannot become a standby cluster"),
         remedy: "remove `upstream`, or give the resource another name and an empty directory".to_owned(),
+        exit: Exit::Refused,
+    })
+}
+
+fn refuse_lost_redundancy(before: &State, after: &State) -> Result<(), AppError> {
+    let Some(LostRedundancy { volume, dropped }) = lost_redundancy(before, after) else { return Ok(()) };
+    let dropped: Vec<&str> = dropped.iter().map(ServerName::as_str).collect();
+    Err(AppError::Coded {
+        code: "TSK-1872".to_owned(),
+        message: format!(
+            "{volume} would lose its up-to-date replica on {} before another server has one",
+            dropped.join(" and ")
+        ),
+        remedy: format!(
+            "replace one server at a time, and wait until `tasuki mirror status {volume}` shows the new replica as up to date"
+        ),
         exit: Exit::Refused,
     })
 }
@@ -466,6 +520,27 @@ pub use self::ShownConfig as Shown;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_answers_only_after_the_validation_gets_a_warning() {
+        use PushResult::{Applied, Checked, Unreachable};
+        let pushes = |results: [PushResult; 3]| {
+            let push = |(server, result): (&str, _)| ServerPush {
+                server: server.into(),
+                result,
+                detail: String::new(),
+            };
+            ["kiki", "lala", "mimi"].into_iter().zip(results).map(push).collect::<Vec<_>>()
+        };
+        let warnings = missed_validations(
+            &pushes([Checked, Unreachable, Unreachable]),
+            &pushes([Applied, Applied, Unreachable]),
+        );
+        assert!(
+            matches!(&warnings[..], [one] if one.rendered.contains("lala did not answer")),
+            "{warnings:?}"
+        );
+    }
 
     #[test]
     fn a_common_message_is_reported_once_and_bounded() {

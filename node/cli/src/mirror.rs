@@ -84,7 +84,7 @@ pub enum MirrorVerb {
     Verify {
         /// The disk
         volume: String,
-        /// Compare only with the replica on this server
+        /// Fail unless the replica on this server is among those that are compared
         #[arg(long, value_name = "SERVER")]
         server: Option<String>,
         /// Save the blocks that differ, then overwrite them; without --from, only compare

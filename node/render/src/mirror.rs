@@ -4,6 +4,7 @@ use tasuki_app::{
     mirrors::{CopyStatus, VerifyResult, VolumeStatus},
     wording::say,
 };
+use tasuki_core::{ids::ServerName, internal::replica_sets::outvoted_in};
 
 /// Summarises the result of a verification.
 #[must_use]
@@ -45,12 +46,29 @@ pub fn amount(ranges: &[(u64, u64)]) -> String {
     }
 }
 
+/// The replicas that differed from the majority in the primary's last verification.
+#[must_use]
+pub fn outvoted_replicas(volume: &VolumeStatus) -> Vec<ServerName> {
+    volume.copies.iter().flat_map(|copy| &copy.here).flat_map(|here| outvoted_in(&here.problem)).collect()
+}
+
 /// The remedy for replicas that differ, with the complete command for each choice.
 #[must_use]
 pub fn repair_advice(volume: &VolumeStatus) -> String {
     let name = &volume.name;
     let command =
         |copy: &CopyStatus| format!("`tasuki mirror verify {name} --repair --from {}`", copy.server);
+    let outvoted = outvoted_replicas(volume);
+    if let [wrong] = &outvoted[..]
+        && let Some(right) =
+            volume.copies.iter().find(|copy| copy.server != *wrong && volume.good.contains(&copy.server))
+    {
+        return format!(
+            "The replica on {wrong} differs from the majority, so it is probably wrong. But a resync may have copied a corrupt \
+             block to two replicas, so check the files that `tasuki mirror differences {name}` lists. Then repair it with {}",
+            command(right)
+        );
+    }
     let commands: Vec<String> = volume.copies.iter().map(command).collect();
     format!(
         "Tasuki cannot know which replica is right. `tasuki mirror differences {name}` lists the ranges and \

@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use crate::path_common::{EXTENT, Pair, block, flush, name, read, run, trim, until, write};
 
 /// Makes these blocks unreadable until they are written, as a drive's pending sectors are. Returns those that still are.
-fn decay(area: &MemoryArea, blocks: Range<u64>) -> Arc<Mutex<BTreeSet<u64>>> {
+pub fn decay(area: &MemoryArea, blocks: Range<u64>) -> Arc<Mutex<BTreeSet<u64>>> {
     let bad = Arc::new(Mutex::new(blocks.collect::<BTreeSet<_>>()));
     let watched = bad.clone();
     area.watch(move |operation| {

@@ -1,6 +1,8 @@
 //! Three replicas: one or two are lost, and the service continues on the rest. The tests make the decisions
 //! that the mirror's state machine makes in a node.
 
+mod secondary_maps;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -23,9 +25,9 @@ use tokio::sync::watch;
 
 use crate::path_common::{Cable, EXTENT, SIZE, Wire, begin_write, block, flush, read, run, write};
 
-/// A link to each server.
+/// A link to each server, and the directory for saved blocks.
 #[derive(Clone)]
-struct Cables(BTreeMap<ServerName, Arc<Cable>>);
+struct Cables(BTreeMap<ServerName, Arc<Cable>>, Arc<tempfile::TempDir>);
 
 #[async_trait]
 impl Dialer for Cables {
@@ -43,6 +45,7 @@ struct Server {
     name: ServerName,
     volume: Arc<Volume>,
     data: MemoryArea,
+    metadata: MemoryArea,
     events: watch::Receiver<Vec<VolumeEvent>>,
     _reception: Arc<StreamAcceptor>,
 }
@@ -55,9 +58,18 @@ struct Three {
 impl Three {
     async fn new() -> Self {
         let names = ["kiki", "lala", "mimi"].map(ServerName::from);
-        let cables = Cables(names.iter().map(|name| (name.clone(), Cable::new())).collect());
-        let servers = names.iter().map(|name| server(name, &names, &cables)).collect();
-        Self { servers, cables }
+        let cables = Cables(
+            names.iter().map(|name| (name.clone(), Cable::new())).collect(),
+            Arc::new(tempfile::tempdir().unwrap()),
+        );
+        let new_server = |name| {
+            let metadata = MemoryArea::new(10 << 20);
+            let management =
+                Management::create(Arc::new(metadata.clone()), &owner(name), Geometry::of(SIZE)).unwrap();
+            management.store(|superblock| superblock.bind().samples.clear()).unwrap();
+            server(name, MemoryArea::new(SIZE), metadata, &cables)
+        };
+        Self { servers: names.iter().map(new_server).collect(), cables }
     }
 
     fn cable(&self, number: usize) -> &Cable {
@@ -108,15 +120,19 @@ impl Three {
     }
 }
 
-fn server(name: &ServerName, all: &[ServerName], cables: &Cables) -> Server {
-    let owner =
-        Owner { lineage: Lineage::from("line"), volume: VolumeName::from("data"), server: name.clone() };
-    let (data, area) = (MemoryArea::new(SIZE), MemoryArea::new(10 << 20));
-    let management = Management::create(Arc::new(area), &owner, Geometry::of(SIZE)).unwrap();
-    let peers: BTreeSet<ServerName> = all.iter().filter(|it| *it != name).cloned().collect();
+fn owner(name: &ServerName) -> Owner {
+    Owner { lineage: Lineage::from("line"), volume: VolumeName::from("data"), server: name.clone() }
+}
+
+/// Opens a replica. Its activity log has room for half of the volume's regions.
+fn server(name: &ServerName, data: MemoryArea, metadata: MemoryArea, cables: &Cables) -> Server {
+    let management = Management::open(Arc::new(metadata.clone()), &owner(name)).unwrap();
+    let peers: BTreeSet<ServerName> = cables.0.keys().filter(|it| *it != name).cloned().collect();
     let options = Options {
         redial: Duration::from_millis(5),
         peer_timeout: Duration::from_secs(60),
+        saved: cables.1.path().to_owned(),
+        slots: 2,
         ..Options::default()
     };
     let (volume, mut events) =
@@ -130,7 +146,7 @@ fn server(name: &ServerName, all: &[ServerName], cables: &Cables) -> Server {
             hear.send_modify(|event_log| event_log.push(event));
         }
     });
-    Server { name: name.clone(), volume, data, events: event_log, _reception: reception }
+    Server { name: name.clone(), volume, data, metadata, events: event_log, _reception: reception }
 }
 
 fn is_lost(event: &VolumeEvent, server: &ServerName) -> bool {
@@ -213,7 +229,7 @@ fn r31_a_primary_that_one_of_two_peers_has_left_for_another_acknowledges_nothing
         let three = Three::new().await;
         let handle = three.promote(0, 1, &[1, 2]).await;
         write(&handle, 0, block(1)).await.unwrap();
-        flush(&handle).await.unwrap();
+        three.servers[0].volume.quiet().await.unwrap();
         // One peer learns the new epoch before this server hears of the new primary.
         let seen = three.seen(0);
         three.servers[2].volume.store_epoch(Epoch(2)).await.unwrap();

@@ -52,6 +52,9 @@ pub struct Binding {
     /// The number of unreadable blocks that were rewritten on this device.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub repaired: u64,
+    /// The version that uses this replica keeps dirty maps as a secondary too (R62). An older one drops this field.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_secondary_maps: bool,
 }
 
 fn is_zero(number: &u64) -> bool {

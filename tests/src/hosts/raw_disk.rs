@@ -31,11 +31,21 @@ impl<'a> RawDisk<'a> {
     /// The configuration of its group, with extra keys for the disk, one per line.
     #[must_use]
     pub fn section(&self, keys: &str) -> String {
+        self.section_on(&[0, 1], keys)
+    }
+
+    /// The same with replicas on these servers, the first of which is server 0.
+    #[must_use]
+    pub fn section_on(&self, servers: &[usize], keys: &str) -> String {
         let areas = |server: usize, separator: &str| {
             let data = self.data_area(server);
             let metadata = data.with_extension("meta");
             format!("data = \"{}\"{separator}metadata = \"{}\"", data.display(), metadata.display())
         };
+        let others = servers
+            .iter()
+            .skip(1)
+            .map(|server| format!("{} = {{ {} }}", NAMES[*server], areas(*server, ", ")));
         format!(
             r#"
 [[group]]
@@ -47,15 +57,14 @@ failback = "manual"
 name = "{name}"
 type = "mirror_disk"
 {first}
-per_server = {{ {other} = {{ {second} }} }}
+per_server = {{ {others} }}
 {keys}
 "#,
             group = self.group(),
-            servers = &NAMES[..2],
+            servers = servers.iter().map(|server| NAMES[*server]).collect::<Vec<_>>(),
             name = self.name,
             first = areas(0, "\n"),
-            other = NAMES[1],
-            second = areas(1, ", "),
+            others = others.collect::<Vec<_>>().join(", "),
         )
     }
 

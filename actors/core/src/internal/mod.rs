@@ -26,6 +26,7 @@ pub mod reasons;
 pub mod rehearsal;
 pub mod removal;
 pub mod replica_requests;
+pub mod replica_sets;
 pub mod replica_tasks;
 pub mod room_for_copy;
 pub mod standby_cluster;

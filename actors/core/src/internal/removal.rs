@@ -21,7 +21,7 @@ pub fn dependents(config: &ClusterConfig, server: &ServerName) -> Vec<String> {
     let mut dependents: Vec<String> = groups
         .flat_map(|group| &group.resources)
         .filter(|(_, resource)| matches!(resource.kind, ResourceKind::MirrorDisk(_)))
-        .map(|(disk, _)| format!("it holds one of the two replicas of mirrored disk {disk}"))
+        .map(|(disk, _)| format!("it holds a replica of mirrored disk {disk}"))
         .collect();
     let is_serial = |path: &HeartbeatPath| matches!(path, HeartbeatPath::Com { .. });
     let runs_groups = config.servers.get(server).is_some_and(|it| it.role.runs_groups());

@@ -72,6 +72,8 @@ pub struct ReplicaReport {
     pub bad_blocks: Vec<u64>,
     /// The number of unreadable blocks that were rewritten on this drive.
     pub repaired_blocks: u64,
+    /// On the primary: the replicas that differed from the majority in the last verification, and were not repaired.
+    pub outvoted: BTreeSet<ServerName>,
 }
 
 /// Begins the only problem of TSK-1833 with which a replica still works.
@@ -114,12 +116,15 @@ impl ReplicaReport {
         self.needed_size.map(|size| format!("TSK-1826: its data area is too small: it needs {size} bytes"))
     }
 
-    /// The refusal, the degradation, or else what a resync waits for.
+    /// The refusal, the degradation, what a resync waits for, or else the replicas that the majority contradicts.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let names: Vec<&str> = self.waits_for.iter().map(VolumeName::as_str).collect();
         let waits = || format!("TSK-1834: its resync waits for {}, of the same group", names.join(", "));
-        self.refusal().or_else(|| self.degradation()).or_else(|| (!names.is_empty()).then(waits))
+        let problem = self.refusal().or_else(|| self.degradation());
+        problem
+            .or_else(|| (!names.is_empty()).then(waits))
+            .or_else(|| crate::internal::replica_sets::describe_outvoted(&self.outvoted))
     }
 }
 

@@ -21,7 +21,7 @@ pub struct WireVersions {
 
 impl WireVersions {
     /// The versions that this program supports.
-    pub const OURS: Self = Self { oldest: FIRST, newest: BAD_BLOCKS };
+    pub const OURS: Self = Self { oldest: FIRST, newest: SECONDARY_MAPS };
 
     #[must_use]
     pub const fn only(version: u32) -> Self {
@@ -58,6 +58,8 @@ pub const QUERIES: u32 = 2;
 pub const COUNTERS: u32 = 3;
 /// Adds unreadable and lost blocks (R57), and a query for the cost of discards.
 pub const BAD_BLOCKS: u32 = 4;
+/// Adds the checkpoints with which secondaries keep dirty maps for each other (R62).
+pub const SECONDARY_MAPS: u32 = 5;
 
 /// The wire form. A version 1 program sends only one number.
 #[derive(Deserialize)]

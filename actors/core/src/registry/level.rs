@@ -15,7 +15,12 @@
 use std::collections::BTreeSet;
 
 pub use super::state::level::{KNOWN, Level, SupportedVersion};
-use super::{Command, Key, Refusal, State, keys::KeysCommand, mirror::VolumeCommand, state::FailureKind};
+use super::{
+    Command, Key, Refusal, State,
+    keys::KeysCommand,
+    mirror::{VolumeCommand, volumes_of},
+    state::FailureKind,
+};
 use crate::{
     config::ClusterConfig,
     ids::{Revision, ServerName},
@@ -121,7 +126,14 @@ fn of_command(command: &Command) -> Level {
 pub fn of_config(config: &ClusterConfig) -> Level {
     let has_routed =
         config.all_resources().any(|resource| resource.kind.is_routed(&config.settings.networks));
-    config.level().max(if has_routed { Level::RECIPES } else { Level::BASE })
+    // Not a part of a group's own level: a group that moves a replica has three servers at lower levels too.
+    let has_three_replicas =
+        config.groups.values().any(|group| group.servers.len() > 2 && volumes_of(group).next().is_some());
+    let level_if = |is_used, level| if is_used { level } else { Level::BASE };
+    config
+        .level()
+        .max(level_if(has_routed, Level::RECIPES))
+        .max(level_if(has_three_replicas, Level::THREE_REPLICAS))
 }
 
 impl FailureKind {

@@ -6,7 +6,7 @@ use tasuki_core::{
     registry::State,
 };
 
-use super::LOCAL_FAULT;
+use super::server_warning;
 use crate::error::Problem;
 
 /// A witness reads its endpoints from its own disk, and a push does not always reach it.
@@ -29,12 +29,5 @@ fn warning(witness: &ServerName) -> Problem {
         "on {witness}, run `tasuki witness leave CLUSTER --yes`, and then `tasuki witness join` with a token from \
          `tasuki cluster token --server {witness}`"
     );
-    Problem {
-        code: LOCAL_FAULT.to_owned(),
-        rendered: format!("warning[{LOCAL_FAULT}]: {message}\n  = remedy: {remedy}"),
-        message,
-        remedy,
-        warning: true,
-        ..Problem::default()
-    }
+    server_warning(message, remedy)
 }

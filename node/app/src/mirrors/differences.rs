@@ -2,7 +2,11 @@
 //! brain or a verification, this helps an operator choose which side to keep.
 
 use tasuki_core::{
-    config::MirrorDiskConfig, ids::VolumeName, mirror::bad_blocks::BLOCK_SIZE, registry::State,
+    config::MirrorDiskConfig,
+    ids::{ServerName, VolumeName},
+    internal::replica_sets::outvoted_in,
+    mirror::bad_blocks::BLOCK_SIZE,
+    registry::State,
 };
 
 use super::{LocalReplica, disks, endpoint_of, failed, known_differences};
@@ -60,11 +64,19 @@ impl App {
         let is_open = own.as_ref().is_some_and(|own| own.device.is_some());
         mirrors.refresh_lacks(volume).await;
         let lacks = mirrors.lacks(volume).map_err(failed)?;
-        let mut parts: Vec<_> = lacks.into_iter().map(|(peer, ranges)| (peer, ranges, false)).collect();
-        // One server lists what verifications have found: the primary, or else the first good replica.
         let facts = state.volumes.get(volume).map(|item| &item.value);
+        // Two secondaries in sync mark their latest writes for each other, although both have them (R62).
+        let is_in_sync = |server: &ServerName| {
+            facts.is_some_and(|it| {
+                state.is_open(it) && it.owner.as_ref() != Some(server) && it.good.contains(server)
+            })
+        };
+        let lacks = lacks.into_iter().filter(|(peer, _)| !(is_in_sync(&me) && is_in_sync(peer)));
+        let mut parts: Vec<_> = lacks.map(|(peer, ranges)| (peer, ranges, false)).collect();
+        // One server lists what verifications have found: the primary, or else the first good replica.
+        let outvoted = own.as_ref().map(|own| outvoted_in(&own.problem)).unwrap_or_default();
         if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me)
-            && let Some(peer) = group.servers.iter().find(|server| **server != me)
+            && let Some(peer) = outvoted.iter().chain(&group.servers).find(|server| **server != me)
         {
             parts.push((peer.clone(), known_differences(state, volume, own.as_ref()), true));
         }

@@ -167,7 +167,14 @@ impl App {
         let good_peer = |only: Option<&ServerName>| -> Result<ServerName, AppError> {
             chosen(only)?.into_iter().find(|copy| good.contains(copy)).ok_or_else(|| {
                 refusal(
-                    format!("no other replica of {volume} is up to date: there is nothing to compare"),
+                    match only.filter(|_| good.len() > 1) {
+                        Some(server) => format!(
+                            "the replica of {volume} on {server} is not up to date, so it cannot be compared"
+                        ),
+                        None => {
+                            format!("no other replica of {volume} is up to date: there is nothing to compare")
+                        }
+                    },
                     "wait for the resync to finish, or see `tasuki mirror rebuild`",
                 )
             })
@@ -186,6 +193,16 @@ impl App {
                 let mut copies = chosen(server.as_ref())?;
                 let candidates = copies.len();
                 copies.retain(|copy| full || discard || !good.contains(copy));
+                if full && copies.iter().filter(|copy| good.contains(*copy)).count() > 1 {
+                    return Err(refusal(
+                        format!(
+                            "a full rebuild of both secondaries would leave {volume} with one usable replica"
+                        ),
+                        &format!(
+                            "rebuild one after the other: `tasuki mirror rebuild {volume} --full --server SERVER`"
+                        ),
+                    ));
+                }
                 if let Some(copy) = copies.iter().find(|copy| !discard && mirrors.is_apart(volume, copy)) {
                     return Err(coded(
                         "TSK-1805",
@@ -220,20 +237,20 @@ impl App {
                 done.copies = copies;
             }
             MirrorRequest::Verify { server, .. } => {
-                let peer = good_peer(server.as_ref())?;
-                mirrors.verify(volume, &peer, false).map_err(failed)?;
-                done.copies = vec![peer];
+                mirrors.verify(volume, &good_peer(server.as_ref())?, false).map_err(failed)?;
+                done.copies = peers().filter(|peer| good.contains(*peer)).cloned().collect();
             }
             MirrorRequest::Repair { server, from } => {
                 let peer = good_peer(server.as_ref())?;
-                if !good.contains(&from) || (from != me && from != peer) {
+                if !good.contains(&from) {
                     return Err(refusal(
                         format!("{from} has no up-to-date replica of {volume} to repair from"),
                         "`tasuki mirror status` shows the servers with replicas",
                     ));
                 }
-                mirrors.repair(volume, &peer, &from).map_err(failed)?;
-                done.copies = vec![peer];
+                // An older mirror process compares only the named peer, so that must be the source if any peer is.
+                mirrors.repair(volume, if from == me { &peer } else { &from }, &from).map_err(failed)?;
+                done.copies = peers().filter(|peer| good.contains(*peer)).cloned().collect();
             }
             MirrorRequest::Stop => mirrors.stop(volume).map_err(failed)?,
             MirrorRequest::Pause => mirrors.wish(volume, ResyncRequest::Pause).map_err(failed)?,
@@ -397,7 +414,7 @@ fn not_grown(volume: &VolumeName, size: u64) -> AppError {
     coded(
         "TSK-1864",
         format!("{volume} did not grow: its size is still {} MiB ({size} bytes)", size >> 20),
-        "enlarge the data areas on both servers first (`lvextend`, `truncate`), then resize again",
+        "enlarge the data areas on all its servers first (`lvextend`, `truncate`), then resize again",
         Exit::Refused,
     )
 }

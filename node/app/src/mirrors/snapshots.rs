@@ -45,7 +45,7 @@ fn checked_name(name: Option<String>) -> Result<String, AppError> {
     )))
 }
 
-/// The named server, or else the secondary. Its replicas must be up to date.
+/// The named server, or else the last secondary that is fit. Its replicas must be up to date.
 fn source(state: &State, name: &GroupName, named: Option<ServerName>) -> Result<ServerName, AppError> {
     let group = group_with_disks(state, name)?;
     let owner = state.groups.get(name).and_then(|entry| entry.ownership.value.owner.as_ref());
@@ -56,7 +56,8 @@ fn source(state: &State, name: &GroupName, named: Option<ServerName>) -> Result<
     let is_wanted =
         |server: &&ServerName| named.as_ref().map_or(Some(*server) != owner, |named| named == *server);
     group.servers.iter().filter(is_wanted).rfind(is_fit).cloned().ok_or_else(|| {
-        let which = named.as_ref().map_or_else(|| "the secondary".to_owned(), ToString::to_string);
+        let secondary = if group.servers.len() > 2 { "each secondary" } else { "the secondary" };
+        let which = named.as_ref().map_or(secondary, ServerName::as_str);
         refused(
             format!("{which} is down, or has no up-to-date replica of every disk of {name}"),
             "`tasuki mirror status` shows the replicas; wait for the resync, or name the primary with --server",

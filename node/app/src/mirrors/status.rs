@@ -143,7 +143,7 @@ pub struct Counters {
 /// The result of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyResult {
-    /// The peer that was compared.
+    /// The peer that was compared; `None` if there were several.
     pub server: Option<ServerName>,
     /// Bytes compared.
     pub compared: u64,

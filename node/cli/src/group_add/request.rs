@@ -150,7 +150,9 @@ fn servers(
         return Err(invalid("the group needs a second server; add one to the cluster, or correct --standby"));
     }
     if has_disk && others.len() > 1 {
-        return Err(invalid("a mirrored disk is on exactly two servers; name the other one with --standby"));
+        return Err(invalid(
+            "this command puts a mirrored disk on two servers; name the other one with --standby, and add a third later",
+        ));
     }
     Ok([vec![here.clone()], others].concat())
 }

@@ -112,7 +112,16 @@ fn check_rebuild(
             _ => waiting = true,
         }
     }
-    if waiting { Step::Idle } else { Step::Done(format!("every replica of {} is up to date", status.name)) }
+    let is_left_out =
+        |copy: &&CopyStatus| !copies.contains(&copy.server) && !status.good.contains(&copy.server);
+    match status.copies.iter().find(is_left_out) {
+        _ if waiting => Step::Idle,
+        Some(other) => Step::Done(format!(
+            "the rebuild of {} has finished; the replica on {} is still not up to date",
+            status.name, other.server
+        )),
+        None => Step::Done(format!("every replica of {} is up to date", status.name)),
+    }
 }
 
 /// Waits until a requested resync has visibly started, so that a later wait for its end does not return

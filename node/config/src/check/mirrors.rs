@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tasuki_core::internal::replica_sets::MAX_REPLICAS;
 use toml::Spanned;
 
 use super::references::{DefinedNames, check_per_server};
@@ -15,10 +16,6 @@ use crate::{
     source::{Reading, Span},
 };
 
-/// The wire format, dirty maps and data path allow four replicas. But with three, the two that survive a
-/// primary may each hold different unacknowledged writes, which no map records: a block could change its
-/// content at the next failure.
-const REPLICA_COUNT: usize = 2;
 /// The web manager's default port.
 pub(crate) const WEB_PORT: u16 = 29003;
 
@@ -46,19 +43,19 @@ fn disks(draft: &Draft) -> impl Iterator<Item = (&GroupDraft, &str, &MirrorDraft
 
 fn check_replica_count(reading: &Reading, group: &GroupDraft, name: &str, disk: &MirrorDraft) {
     let servers = group.names("servers").len();
-    if servers == 0 || servers == REPLICA_COUNT {
+    if servers == 0 || (2..=MAX_REPLICAS).contains(&servers) {
         return; // without servers at all: that has been reported
     }
     let found = if servers == 1 { "one server".to_owned() } else { format!("{servers} servers") };
-    let message = format!("mirrored disk {name} needs exactly two servers in group {}", group.label());
+    let message = format!("mirrored disk {name} needs two or three servers in group {}", group.label());
     reading
         .report(Code::MirrorCopies, &disk.span, message)
         .found(found)
-        .expected("two servers, one for each replica")
+        .expected("two or three servers, one for each replica")
         .remedy(if servers == 1 {
             "add a second server to `servers` of the group, or use a disk that is not mirrored"
         } else {
-            "keep two servers in the group: only two replicas are supported"
+            "keep at most three servers in the group: a disk has at most three replicas"
         });
 }
 

@@ -1,4 +1,4 @@
-//! `type = "mirror_disk"`: a block device that is replicated synchronously between the two servers of its group. Only in a group.
+//! `type = "mirror_disk"`: a block device that is replicated synchronously between the two or three servers of its group. Only in a group.
 
 use std::{path::PathBuf, sync::LazyLock, time::Duration};
 

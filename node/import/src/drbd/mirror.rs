@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use tasuki_core::internal::replica_sets::MAX_REPLICAS;
+
 use super::{
     options,
     resource::{Host, Resource, Volume},
@@ -13,8 +15,8 @@ impl Resource {
     /// converted; the result is empty if nothing is.
     pub(crate) fn mirror_disks(&self, model: &mut Model) -> Vec<(u32, Section)> {
         let name = &self.name;
-        let hosts: Vec<&Host> = self.storage_hosts().take(2).collect();
-        let (&[first, second], false) = (hosts.as_slice(), self.has_nameless_hosts) else {
+        let hosts: Vec<&Host> = self.storage_hosts().take(MAX_REPLICAS).collect();
+        let (&[first, _, ..], false) = (hosts.as_slice(), self.has_nameless_hosts) else {
             let why = match self.has_nameless_hosts {
                 true => "it is stacked or floating, or several hosts share a replica",
                 false => "fewer than two of its hosts have a disk",
@@ -27,8 +29,8 @@ impl Resource {
         };
         self.report_further_hosts(model);
         options::report_all(self, model);
-        let servers = [first, second].map(|host| model.server(&host.name));
-        let addresses = first.address.zip(second.address).map(<[_; 2]>::from);
+        let servers: Vec<String> = hosts.iter().map(|host| model.server(&host.name)).collect();
+        let addresses: Option<Vec<_>> = hosts.iter().map(|host| host.address).collect();
         let network = addresses.and_then(|addresses| {
             let network = shared_network(model, &first.at, &addresses, &["interconnect", "mirror"])?;
             for (server, address) in servers.iter().zip(addresses) {
@@ -36,28 +38,36 @@ impl Resource {
             }
             Some(network)
         });
-        let numbers: BTreeSet<u32> = first.volumes.keys().chain(second.volumes.keys()).copied().collect();
+        let numbers: BTreeSet<u32> = hosts.iter().flat_map(|host| host.volumes.keys()).copied().collect();
         let mut disks = Vec::new();
         for &number in &numbers {
-            let volumes = [first, second].map(|host| host.volumes.get(&number));
-            let [Some(data), Some(other)] = volumes.map(|volume| volume.and_then(Volume::disk)) else {
-                let text =
-                    format!("volume {number} of DRBD {name} is left out: it has a disk on only one host");
+            let volumes = hosts.iter().map(|host| host.volumes.get(&number));
+            let Some(areas) =
+                volumes.clone().map(|volume| volume.and_then(Volume::disk)).collect::<Option<Vec<_>>>()
+            else {
+                let text = format!(
+                    "volume {number} of DRBD {name} is left out: one of its hosts has no disk for it"
+                );
                 model.unsupported(self.at.clone(), text);
                 continue;
             };
             let raw = if numbers.len() == 1 { name.clone() } else { format!("{name}-{number}") };
-            let mut disk = mirror_disk(&raw, data, &self.at, model);
-            if other != data {
-                let own = toml::Table::from_iter([("data".to_owned(), other.into())]);
-                disk.set("per_server", toml::Table::from_iter([(servers[1].clone(), own.into())]));
+            let mut disk = mirror_disk(&raw, areas[0], &self.at, model);
+            let own_area = |area: &str| toml::Table::from_iter([("data".to_owned(), area.into())]).into();
+            let others = servers.iter().zip(&areas).filter(|(_, area)| **area != areas[0]);
+            let per_server: toml::Table =
+                others.map(|(server, area)| (server.clone(), own_area(area))).collect();
+            if !per_server.is_empty() {
+                disk.set("per_server", per_server);
             }
-            match volumes.map(|volume| volume.and_then(|volume| volume.device.as_deref())) {
-                [Some(device), other] if other == Some(device) => disk.set("device", device),
-                [None, None] => {}
+            let devices: BTreeSet<_> =
+                volumes.map(|volume| volume.and_then(|volume| volume.device.as_deref())).collect();
+            match Vec::from_iter(devices)[..] {
+                [Some(device)] => disk.set("device", device),
+                [None] => {}
                 _ => model.note(
                     self.at.clone(),
-                    format!("{raw} has another device on each host; neither name is kept"),
+                    format!("{raw} has different device names on its hosts; none is kept"),
                 ),
             }
             if let Some(network) = &network {
@@ -73,7 +83,7 @@ impl Resource {
         let replicas = self.replicas();
         for host in self.hosts.iter().filter(|host| !replicas.contains(&host.name.as_str())) {
             let why = match self.storage_hosts().any(|other| other.name == host.name) {
-                true => "a mirrored disk has exactly two replicas",
+                true => "a mirrored disk has at most three replicas",
                 false => "there are no diskless clients. If it breaks ties, make it a witness (--witness)",
             };
             model.unsupported(

@@ -243,9 +243,12 @@ impl Resource {
         self.hosts.iter().filter(|host| host.volumes.values().any(|volume| volume.disk().is_some()))
     }
 
-    /// The names of the two hosts that get a replica.
+    /// The names of the hosts that get a replica.
     pub(crate) fn replicas(&self) -> Vec<&str> {
-        self.storage_hosts().take(2).map(|host| host.name.as_str()).collect()
+        self.storage_hosts()
+            .take(tasuki_core::internal::replica_sets::MAX_REPLICAS)
+            .map(|host| host.name.as_str())
+            .collect()
     }
 
     /// The volume that a device path names.

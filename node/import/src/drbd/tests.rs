@@ -111,22 +111,28 @@ const MESH: &str = "resource db {
     on ruru { node-id 0; volume 0 { disk none; } volume 1 { disk none; } }
     on kiki { node-id 1; }
     on lala { node-id 2; }
-    on momo { node-id 3; }
+    on momo { node-id 3; volume 1 { device /dev/drbd_log minor 11; disk /dev/sdc; meta-disk internal; } }
+    on nana { node-id 4; }
     connection { path {
         host kiki address ipv6 [fd00::1]:7000;
         host lala address ipv6 [fd00::2]:7000;
     } }
+    connection { path {
+        host kiki address ipv6 [fd00::1]:7000;
+        host momo address ipv6 [fd00::3]:7000;
+    } }
 }";
 
 #[test]
-fn each_volume_is_a_disk_and_hosts_beyond_the_first_two_with_storage_are_reported() {
+fn each_volume_is_a_disk_and_hosts_beyond_the_first_three_with_storage_are_reported() {
     let imported = import(MESH);
     assert_eq!(disk(&imported, 0)["device"], "/dev/drbd10".into());
     assert_eq!(disk(&imported, 1)["name"], "db-1".into());
     assert_eq!(disk(&imported, 1)["data"], "/dev/vg/log".into());
-    assert_eq!(file(&imported)["server"].as_array().unwrap().len(), 2);
+    assert_eq!(file(&imported)["server"].as_array().unwrap().len(), 3);
+    assert_eq!(disk(&imported, 1)["per_server"]["momo"]["data"], "/dev/sdc".into());
     assert_says(&imported.unsupported, 4, "witness");
-    assert_says(&imported.unsupported, 7, "exactly two replicas");
+    assert_says(&imported.unsupported, 8, "at most three replicas");
 }
 
 #[test]

@@ -236,7 +236,8 @@ impl Plan<'_, '_> {
         }
         let mut names: Vec<String> =
             servers.iter().map(|server| self.cib.servers[*server].name.clone()).collect();
-        if names.len() > 2 && !disks.is_empty() {
+        // DRBD's own file says where the replicas are, if it was given.
+        if names.len() > 2 && !disks.is_empty() && disks.iter().all(|disk| disk.replicas.is_empty()) {
             let question =
                 format!("Which two servers have the DRBD replicas of {name}, as NAME,NAME, its home first?");
             let answer = model.ask(self.at(key), &format!("{name}.servers"), question, &names[..2].join(","));

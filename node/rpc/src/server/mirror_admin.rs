@@ -130,7 +130,7 @@ pub(super) fn request_to_wire(
 }
 
 /// The inverse of [`request_to_wire`]. An order refuses a field unless it uses it, or does what it asks for anyway.
-/// A disk has at most two replicas, so an order for its link concerns either `server`.
+/// `stop`, `pause` and `resume` act on every resync of the disk, whichever `server` they name.
 fn request_from_wire(
     request: wire::MirrorOrderRequest,
 ) -> Result<(VolumeName, MirrorRequest, bool), AppError> {

@@ -30,6 +30,7 @@ mod flush;
 mod grow;
 mod persist;
 mod ring;
+mod secondary_maps;
 mod timeout;
 
 pub(super) use bad_blocks::PartialRead;
@@ -103,6 +104,7 @@ impl ReplicaStore {
         management: Management,
         peers: &BTreeSet<ServerName>,
     ) -> Result<Self, AreaError> {
+        secondary_maps::distrust_maps_of_older_version(&management)?;
         let superblock = management.superblock();
         let geometry = superblock.geometry;
         if management.peers() != *peers {

@@ -18,6 +18,8 @@ use super::stream::Packet;
 
 /// The most bytes of data in one frame.
 pub const FRAME_LIMIT: usize = 1024 * 1024;
+/// The most spans of extents in one frame.
+pub(super) const MAX_SPANS_PER_FRAME: usize = 4096;
 /// Data shorter than this is not worth compressing.
 const MIN_COMPRESS_BYTES: usize = 512;
 
@@ -179,7 +181,7 @@ impl Body {
 
 /// A request for a number, as the data of [`Body::Measure`]. [`Body`] is exhaustive, and so cannot grow. New variants
 /// go last.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Query {
     /// The first offset from this one on that may hold anything but zeroes.
     NextData(u64),
@@ -193,15 +195,27 @@ pub(super) enum Query {
     MarkLost(u64),
     /// The answer is 0 if a discard costs as much as reading the range.
     TrimsCheaply,
+    /// Remembers this point of the stream (R62). The answer is 0 unless writes are marked for all these secondaries.
+    Checkpoint(Vec<ServerName>),
+    /// These secondaries have flushed all writes before the last checkpoint. The answer is 0 if that is void.
+    ConfirmCheckpoint(Vec<ServerName>),
+    /// Durably marks these extents as dirty for the other secondaries, because a resync will overwrite them (R62).
+    MarkResync(Vec<(u64, u64)>),
+    /// Durably raises the write counter for another secondary to this value, unless that is 0. The answer is the counter.
+    RaiseCounterFor(ServerName, u64),
 }
 
 impl Query {
     /// The protocol version that introduced it.
-    pub fn since(self) -> u32 {
+    pub fn since(&self) -> u32 {
         match self {
             Self::NextData(_) | Self::PrepareGrowth(_) => wire::QUERIES,
             Self::RaiseCounter(_) | Self::Verified => wire::COUNTERS,
             Self::MarkLost(_) | Self::TrimsCheaply => wire::BAD_BLOCKS,
+            Self::Checkpoint(_)
+            | Self::ConfirmCheckpoint(_)
+            | Self::MarkResync(_)
+            | Self::RaiseCounterFor(..) => wire::SECONDARY_MAPS,
         }
     }
 }

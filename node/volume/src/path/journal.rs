@@ -1,6 +1,8 @@
 //! A replica's bookkeeping of writes: the activity log, each peer's dirty map, and the unflushed writes. No
 //! I/O: [`super::copy`] persists it.
 
+mod secondary;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use tasuki_core::{
@@ -132,6 +134,8 @@ pub struct Journal {
     /// Every write up to this number is durable locally.
     flushed: u64,
     local: Unflushed,
+    /// On a secondary, until the primary confirms it (R62).
+    checkpoint: Option<secondary::Checkpoint>,
     /// A safety rule that a test has disabled.
     #[cfg(feature = "planted")]
     pub planted: Option<super::Planted>,
@@ -150,6 +154,7 @@ impl Journal {
             pending: BTreeSet::new(),
             flushed: 0,
             local: Unflushed::default(),
+            checkpoint: None,
             #[cfg(feature = "planted")]
             planted: None,
         }
@@ -223,20 +228,6 @@ impl Journal {
                 leg.map.set(extents.0, extents.1);
                 leg.flushed = self.last_write;
             }
-        }
-        self.last_write
-    }
-
-    /// Registers a write from a diskless primary, which alone lacks it (R27).
-    pub fn begin_for(&mut self, slot: usize, extents: (u64, u64), regions: (u32, u32)) -> u64 {
-        self.last_write += 1;
-        self.activity.write(regions.0, regions.1, self.last_write);
-        self.pending.insert(self.last_write);
-        if let Some(leg) = self.legs.get_mut(slot) {
-            leg.map.set(extents.0, extents.1);
-        }
-        for leg in self.legs.iter_mut().filter(|leg| !leg.receives_writes) {
-            leg.flushed = self.last_write;
         }
         self.last_write
     }

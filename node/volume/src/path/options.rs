@@ -169,6 +169,8 @@ pub(super) struct PrimaryActivity {
     pub growth: Option<(u64, u64)>,
     pub needed_size: Option<u64>,
     pub peers_on_changed_devices: BTreeSet<ServerName>,
+    /// The replicas that differed from the majority in the last verification of this term.
+    pub outvoted: BTreeSet<ServerName>,
 }
 
 /// The volume's state, for status output.

@@ -34,7 +34,7 @@ use super::{
     stream::{Dialer, Duplex, StreamEnded},
     work,
 };
-use crate::block::{Size, VolumeHandle};
+use crate::block::{BlockError, Size, VolumeHandle};
 
 mod report;
 
@@ -255,13 +255,13 @@ impl Volume {
         self.with_peer(peer, |engine, slot| engine.stop_work(slot));
     }
 
-    /// Compares the replicas while writes continue. With `repair`, it is a [`Self::repair`] from the local one.
+    /// Compares the replicas that are in sync, of which `peer` must be one, while writes continue. With `repair`, it is a [`Self::repair`] from the local one.
     pub fn verify(&self, peer: &ServerName, repair: bool) {
         let source = repair.then(|| self.copy.server.clone());
         self.with_peer(peer, move |engine, slot| engine.verify(slot, source));
     }
 
-    /// Compares the replicas, saves the blocks that differ on the other one, and overwrites them from `source`.
+    /// Compares the replicas, saves the blocks that differ from those on `source`, and overwrites them.
     pub fn repair(&self, peer: &ServerName, source: &ServerName) {
         let source = source.clone();
         self.with_peer(peer, move |engine, slot| engine.verify(slot, Some(source)));
@@ -334,7 +334,9 @@ impl Volume {
         let quiet = self.call_engine(|engine| {
             async move {
                 engine.quiet().await;
-                engine.flush().await
+                engine.flush().await?;
+                engine.confirm_last_checkpoint().await;
+                Ok::<_, BlockError>(())
             }
             .boxed_local()
         });
@@ -417,6 +419,7 @@ impl Volume {
         self.run_on_engine(|engine| engine.group().leave(&engine.copy));
         self.gate.close().await;
         let evidence = async {
+            self.gate.close_activity_log().await;
             self.copy.renew_samples().await;
             self.copy.update_checkpoint().await;
         };
@@ -473,6 +476,7 @@ fn run(
         work::work(copy.clone().keep_samples_current());
         let engine = Engine::new(copy, shared.clone(), dialer);
         work::work(engine.clone().keep_probing());
+        work::work(engine.clone().keep_confirming_checkpoints());
         loop {
             tokio::select! {
                 biased;

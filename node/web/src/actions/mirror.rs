@@ -109,16 +109,16 @@ impl MirrorAction {
                 vec![
                     comparison(server),
                     t!(
-                        "The other replica's blocks that differ are saved as an image under saved/ in the data directory of {open}.",
+                        "The blocks that differ on another replica are saved as an image under saved/ in the data directory of {open}.",
                         open
                     ),
                     t!(
-                        "Then they are overwritten with the data of {from}. Both replicas stay up to date.",
+                        "Then they are overwritten with the data of {from}. All replicas stay up to date.",
                         from
                     ),
                 ],
                 vec![t!(
-                    "If the corrupt data is on {from}, both replicas will have it, and only the image keeps the right data.",
+                    "If the corrupt data is on {from}, all replicas will have it, and only the image keeps the right data.",
                     from
                 )],
             ),

@@ -197,12 +197,25 @@ struct Replication<'a> {
 }
 
 impl<'a> Replication<'a> {
-    fn of(scene: &Scene, disk: &'a Disk) -> Option<Self> {
+    /// One for each secondary.
+    fn all_of(scene: &Scene, disk: &'a Disk) -> Vec<Self> {
         let owner = scene.groups.get(&disk.group).and_then(|group| group.server.as_ref());
         let primary = disk.replicas.iter().find(|replica| Some(&replica.server) == owner);
-        let from =
-            primary.or(disk.replicas.iter().find(|replica| replica.in_sync)).or(disk.replicas.first())?;
-        let to = disk.replicas.iter().find(|replica| replica.server != from.server)?;
+        let Some(from) =
+            primary.or(disk.replicas.iter().find(|replica| replica.in_sync)).or(disk.replicas.first())
+        else {
+            return Vec::new();
+        };
+        let others = disk.replicas.iter().filter(|replica| replica.server != from.server);
+        others.map(|to| Self::between(scene, disk, (from, to), primary.is_some())).collect()
+    }
+
+    fn between(
+        scene: &Scene,
+        disk: &'a Disk,
+        (from, to): (&'a Replica, &'a Replica),
+        has_primary: bool,
+    ) -> Self {
         let responds =
             |replica: &Replica| scene.members.iter().any(|m| m.name == replica.server && m.responds);
         let lag = to.lag_bytes.filter(|lag| *lag > 0).map(bytes);
@@ -217,12 +230,12 @@ impl<'a> Replication<'a> {
             (_, Some(lag)) => (Badge::Caution, t!("{lag} behind", lag)),
             (_, None) => (Badge::Caution, t!("out of sync").to_owned()),
         };
-        Some(Self { disk, from, to, has_primary: primary.is_some(), badge, state })
+        Self { disk, from, to, has_primary, badge, state }
     }
 }
 
 fn mirrors(scene: &Scene) -> Markup {
-    let mut all: Vec<_> = scene.disks.iter().filter_map(|disk| Replication::of(scene, disk)).collect();
+    let mut all: Vec<_> = scene.disks.iter().flat_map(|disk| Replication::all_of(scene, disk)).collect();
     all.sort_by_key(|one| (one.badge != Badge::Bad, one.badge == Badge::Good));
     html! {
         @for one in all.iter().take(MAX_DISKS) {
@@ -236,7 +249,7 @@ fn mirrors(scene: &Scene) -> Markup {
             }
         }
         @if all.len() > MAX_DISKS {
-            p.tie { a href="/mirrors" { (t!("All {count} mirrored disks", count = all.len())) } }
+            p.tie { a href="/mirrors" { (t!("All {count} mirrored disks", count = scene.disks.len())) } }
         }
     }
 }

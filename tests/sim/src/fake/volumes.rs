@@ -143,6 +143,14 @@ impl Inner {
         self.wires.get(server).copied().unwrap_or(WireVersions::OURS)
     }
 
+    /// A secondary marks blocks as dirty for its peers, `except` some (R62).
+    fn mark_for_others(&mut self, which: &ReplicaKey, except: &[ServerName], blocks: &BTreeSet<usize>) {
+        let (Some(live), Some(copy)) = (self.open.get(which), self.copies.get_mut(which)) else { return };
+        for peer in live.spec.peers.iter().filter(|peer| !except.contains(peer)) {
+            copy.dirty.entry(peer.clone()).or_default().extend(blocks);
+        }
+    }
+
     fn is_set(&self, which: &ReplicaKey, peer: &ServerName) -> bool {
         self.open.get(which).and_then(|live| live.met.get(peer)).is_some_and(|met| met.set)
     }
@@ -318,13 +326,14 @@ impl Disks {
             copy.blocks[block] = value;
         }
         let mut waits = false;
-        let mut unwritten_peers = Vec::new();
+        let (mut written_peers, mut unwritten_peers) = (Vec::new(), Vec::new());
         for (peer, mode) in &modes {
             let reached = *mode != PeerMode::Absent
                 && self.is_connected(&inner, which, peer)
                 && inner.is_set(which, peer);
             if reached && let Some(copy) = inner.copies.get_mut(&(peer.clone(), which.1.clone())) {
                 copy.blocks[block] = value;
+                written_peers.push(peer.clone());
                 if diskless.is_some() {
                     // R27: the side that has the data records what the other lacks.
                     copy.dirty.entry(which.0.clone()).or_default().insert(block);
@@ -334,6 +343,10 @@ impl Disks {
             } else {
                 unwritten_peers.push(peer.clone());
             }
+        }
+        let has_write: Vec<_> = written_peers.iter().chain([&which.0]).cloned().collect();
+        for peer in written_peers {
+            inner.mark_for_others(&(peer, which.1.clone()), &has_write, &[block].into());
         }
         let Some(copy) = inner.copies.get_mut(which) else { return Tried::Failed };
         if waits || diskless.as_ref().is_some_and(|through| unwritten_peers.contains(through)) {

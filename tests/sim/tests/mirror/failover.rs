@@ -175,10 +175,15 @@ async fn three_replicas_are_lost_one_after_the_other() {
     until_good(&cluster, &["kiki", "lala", "mimi"]).await;
     let client = Client::start(&cluster);
     client.await_progress().await;
+    let copied_before = cluster.disks().resynced();
     cluster.kill_machine(&kiki()).await;
     cluster.until_online("web", &servers(&["lala", "mimi"])).await;
     client.check();
     until_good(&cluster, &["lala", "mimi"]).await;
+    assert!(
+        cluster.disks().resynced() - copied_before < BLOCKS as u64,
+        "R62: the survivors were compared in full"
+    );
     client.await_progress().await;
     let first = cluster.disks().devices(VOLUME)[0].clone();
     cluster.kill_machine(&first).await;

@@ -133,3 +133,30 @@ async fn planned_work_raises_no_error() {
     cluster.cut_network("inter");
     cluster.until("a monitor reports the cut link", has_raised_error).await;
 }
+
+/// The set grows to three, has its primary replaced, and shrinks again, under a client.
+#[tokio::test(start_paused = true)]
+async fn r52_replicas_are_added_replaced_and_removed_without_a_loss_of_redundancy() {
+    let cluster = form(mirrored(4, 2, |_| {})).await;
+    cluster.until("the newest level", |state| state.level() == KNOWN).await;
+    cluster.until_online("web", &[kiki()]).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    let client = Client::start(&cluster);
+    let all = mirrored(4, 4, |_| {}).groups[&"web".into()].servers.clone();
+    for wanted in [&all[..3], &all[1..], &all[2..]] {
+        let promised = volume(&cluster.newest()).unwrap().good.len().min(wanted.len());
+        let mut config = mirrored(4, 2, |_| {});
+        config.groups.get_mut(&"web".into()).unwrap().servers = wanted.to_vec();
+        propose(&cluster, &kiki(), Command::SetConfig { config }).await;
+        let is_done = |state: &State| {
+            let facts = volume(state).unwrap();
+            assert!(facts.good.len() >= promised, "{:?} on the way to {wanted:?}", facts.good);
+            facts.good == wanted.iter().cloned().collect() && facts.owner.is_some()
+        };
+        cluster.until("the new set", is_done).await;
+        cluster.until_online("web", wanted).await;
+        client.await_progress().await;
+        client.check();
+    }
+    cluster.assert_one_owner_at_a_time();
+}

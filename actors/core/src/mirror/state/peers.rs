@@ -6,8 +6,11 @@ use crate::{
     mirror::{
         changed_device::ChangedDevice,
         handshake::{CompletedHandshake, HandshakeRefusal, SyncDecision, Welcome, course},
+        history::{History, STEPS_LIMIT},
         mutant::{self, MirrorMutant},
+        wire,
     },
+    registry::mirror::Volume,
 };
 
 #[derive(Clone, Debug, Default)]
@@ -147,6 +150,19 @@ impl Peer {
             self.mode = None;
         }
     }
+}
+
+/// Whether a peer's last generation is missing from the primary's history only because that history is full. With three
+/// replicas, each reboot of the second one begins a generation while the third is away.
+///
+/// Replicas diverge only when an operator forces one or recovers the cluster, and the registry records both.
+fn was_only_away(facts: &Volume, own: &History, welcome: &Welcome) -> bool {
+    let theirs = welcome.copy.history.generation();
+    own.0.len() == STEPS_LIMIT
+        && own.0.iter().all(|step| step.generation > theirs)
+        && facts.forced.as_ref().is_none_or(|forced| forced.generation <= theirs)
+        && !facts.compare.contains(&welcome.server)
+        && !facts.good.contains(&welcome.server)
 }
 
 /// Tells the data path to go on without a peer that has left the group.
@@ -317,8 +333,17 @@ impl Mirror {
         if good && changed == ChangedDevice::Primary {
             return self.give_way_to(name, peer, actions);
         }
-        let compare = facts.compare.contains(name) && !mutant::is_active(MirrorMutant::NotCompared);
-        let decision = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
+        // R62: an older mirror process has kept no dirty maps as a secondary.
+        let lacks_maps = self.rules.peers.len() > 1 && welcome.wire < wire::SECONDARY_MAPS;
+        let compare =
+            (facts.compare.contains(name) || lacks_maps) && !mutant::is_active(MirrorMutant::NotCompared);
+        let decision =
+            match course(&CompletedHandshake { own, differing: *differing, good, compare, welcome }) {
+                SyncDecision::Diverged if was_only_away(facts, &own.history, welcome) => {
+                    SyncDecision::Resync { full: compare }
+                }
+                decision => decision,
+            };
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
         let all = peer.rebuild.is_some_and(|rebuild| rebuild.full);
         peer.stream = match decision {
@@ -483,5 +508,50 @@ impl Mirror {
             }
             _ => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::{
+        ids::Epoch,
+        mirror::{DiskState, geometry::Geometry, handshake::LocalCopy},
+        registry::mirror::ForcedReplica,
+        time::WallTime,
+    };
+
+    #[test]
+    fn a_long_absence_is_no_split_brain_unless_a_replica_was_forced_meanwhile() {
+        let history = |generations: std::ops::RangeInclusive<u64>| {
+            let mut history = History::default();
+            generations.for_each(|generation| history.step(Generation(generation), &"kiki".into()));
+            history
+        };
+        let (geometry, epoch, disk) = (Geometry::of(1 << 20), Epoch(1), DiskState::Consistent);
+        let copy = LocalCopy { geometry, epoch, disk, history: history(1..=3), crashed: false };
+        let welcome = Welcome { server: "mimi".into(), copy, differing: 0, wire: wire::SECONDARY_MAPS };
+        let facts = |forced_in: Option<u64>| Volume {
+            group: "db".into(),
+            size: geometry.size,
+            epoch,
+            owner: None,
+            opened_by: None,
+            good: ["kiki".into()].into(),
+            generation: Generation(40),
+            compare: BTreeSet::new(),
+            forced: forced_in.map(|generation| ForcedReplica {
+                server: "kiki".into(),
+                instead_of: BTreeSet::new(),
+                generation: Generation(generation),
+                at: WallTime(0),
+            }),
+            verified: None,
+        };
+        let after_force_in = |generation| was_only_away(&facts(generation), &history(1..=40), &welcome);
+        assert_eq!([None, Some(3), Some(4)].map(after_force_in), [true, true, false]);
+        assert!(!was_only_away(&facts(None), &history(4..=9), &welcome), "this history has dropped nothing");
     }
 }

@@ -47,6 +47,7 @@ impl World {
         let extents = self.settings.extents;
         Some(match frame {
             Frame::Write { id, extent, record } => {
+                self.mark_for_other_secondaries(from, to, extent, Gap::SecondaryForgetsWrite);
                 self.servers[to].disk.write(extent, id);
                 if record && self.settings.gap != Some(Gap::NotRecorded) {
                     self.record(to, from, &[extent]);
@@ -70,6 +71,7 @@ impl World {
                 FrameReply::Ready(run, named.chain(log.into_iter().map(u64::from)).collect())
             }
             Frame::Block { run, extent, number } => {
+                self.mark_for_other_secondaries(from, to, extent, Gap::TargetForgetsBlock);
                 self.servers[to].disk.write(extent, number);
                 FrameReply::Copied(run, extent)
             }
@@ -88,6 +90,33 @@ impl World {
                 FrameReply::Ended(run)
             }
         })
+    }
+
+    /// R62, unless `gap` disables it.
+    fn mark_for_other_secondaries(&mut self, primary: Side, secondary: Side, extent: u64, gap: Gap) {
+        if self.settings.has_secondary_maps && self.settings.gap != Some(gap) {
+            for other in (0..self.sides()).filter(|other| ![primary, secondary].contains(other)) {
+                self.record(secondary, other, &[extent]);
+            }
+        }
+    }
+
+    /// R62: the secondaries that have flushed every write clear their dirty maps for each other. This is one step here;
+    /// `tests/models/src/replica_sets` has its parts.
+    pub fn confirm_checkpoint(&mut self, side: Side) {
+        let has_maps = self.settings.has_secondary_maps;
+        let Some(process) = self.process(side).filter(|_| has_maps) else { return };
+        let mut settled = process.path.in_step();
+        settled.retain(|peer| process.path.sent[*peer].is_empty() && process.path.maps[*peer].is_empty());
+        settled.retain(|peer| self.stands(side, *peer) && !self.servers[*peer].disk.failed);
+        for secondary in &settled {
+            let server = &mut self.servers[*secondary];
+            let Some(process) = server.process.as_mut().filter(|_| !server.frozen) else { continue };
+            for other in &settled {
+                process.path.maps[*other].clear(0, self.settings.extents);
+                server.disk.keep(*other, &mut process.path.maps[*other]);
+            }
+        }
     }
 
     /// A primary receives the next reply on a stream.

@@ -132,6 +132,7 @@ impl World {
         if !self.process(side).is_some_and(|process| process.path.detaching) || !self.is_quiet(side) {
             return false;
         }
+        self.confirm_checkpoint(side);
         let Some(process) = self.process(side) else { return false };
         (process.path.detaching, process.path.attached) = (false, false);
         let incarnation = process.incarnation;
@@ -216,13 +217,13 @@ impl World {
         true
     }
 
-    /// A peer records what a primary without a disk lacks (R27).
-    pub fn record(&mut self, peer: Side, primary: Side, extents: &[u64]) {
+    /// A secondary records what another replica may lack: a primary without a disk (R27), or another secondary (R62).
+    pub fn record(&mut self, peer: Side, other: Side, extents: &[u64]) {
         let server = &mut self.servers[peer];
         let Some(process) = &mut server.process else { return };
         for extent in extents {
-            process.path.maps[primary].set(*extent, extent + 1);
+            process.path.maps[other].set(*extent, extent + 1);
         }
-        server.disk.keep(primary, &mut process.path.maps[primary]);
+        server.disk.keep(other, &mut process.path.maps[other]);
     }
 }

@@ -40,6 +40,7 @@ impl World {
     /// The request's legs are sent, once its region is in the log (R29); whether anything changed.
     pub fn begin(&mut self, side: Side, at: usize) -> bool {
         let (gap, failed) = (self.settings.gap, self.servers[side].disk.failed);
+        let has_maps = self.settings.has_secondary_maps;
         let Some(process) = self.process(side) else { return false };
         let path = &mut process.path;
         if path.failing || path.is_frozen() || failed && path.through.is_none() {
@@ -64,7 +65,7 @@ impl World {
                 for peer in peers {
                     if path.goes_to(peer) {
                         path.sent[peer].insert(extent, flight.id);
-                        let record = path.through == Some(peer);
+                        let record = path.through.is_some_and(|through| through == peer || has_maps);
                         frames.push((peer, Frame::Write { id: flight.id, extent, record }));
                     } else {
                         path.maps[peer].set(extent, extent + 1);
@@ -119,6 +120,7 @@ impl World {
 
     /// Flushes the local disk, and asks the peers to flush.
     pub fn settle(&mut self, side: Side) -> bool {
+        self.confirm_checkpoint(side);
         let sides = self.sides();
         let failed = self.servers[side].disk.failed;
         let Some(process) = self.process(side).filter(|process| process.path.primary.is_some()) else {

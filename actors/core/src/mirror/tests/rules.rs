@@ -1,6 +1,7 @@
-//! Mutation tests: with each rule disabled, a fixed number of walks must find a violation. Three mutants are
-//! too rare for walks: evicting a region from the log early (R29), clearing bits early, and not flushing the
-//! source (R30). Every rule also has a scenario in `stories/`, which alone covers those three.
+//! Mutation tests: with each rule disabled, a fixed number of walks must find a violation. Four mutants are
+//! too rare for walks: evicting a region from the log early (R29), clearing bits early, not flushing the
+//! source (R30), and a target that forgets a block (R62). Every rule also has a scenario in `stories/`, which alone covers
+//! those four.
 
 use super::{MirrorMutant, mutant, noticed, rest::NO_REST, seeds, settings::Gap, walk::Walk};
 
@@ -50,6 +51,7 @@ rule!(r30_a_block_and_a_write_exclude_each_other, "R30 exclusion", gap NoExclusi
 rule!(r31_older_frames_are_refused, "R31", gap OlderFrames, 2);
 rule!(r32_a_flush_waits_for_both_legs, "R32", gap FlushAlone, 2);
 rule!(r30_with_three_copies_what_nobody_recorded_is_compared, "R30 compare", lapse NotCompared, 3);
+rule!(r62_a_secondary_marks_its_writes_for_the_other, "R62 writes", gap SecondaryForgetsWrite, 3);
 
 #[test]
 fn r46_adoption_takes_a_new_epoch_unless_every_peer_is_good() {

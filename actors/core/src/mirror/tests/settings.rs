@@ -27,11 +27,15 @@ pub enum Gap {
     OlderFrames,
     /// R32: a flush is acknowledged without the peer.
     FlushAlone,
+    /// R62: a secondary does not mark a write as dirty for the other secondaries.
+    SecondaryForgetsWrite,
+    /// R62: the target of a resync does not mark a block as dirty for the other secondaries.
+    TargetForgetsBlock,
 }
 
 impl Gap {
     /// All mutants, for lookup by name in scenarios.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::NotRecorded,
         Self::SentBeforeLog,
         Self::LeavesEarly,
@@ -43,6 +47,8 @@ impl Gap {
         Self::NoExclusion,
         Self::OlderFrames,
         Self::FlushAlone,
+        Self::SecondaryForgetsWrite,
+        Self::TargetForgetsBlock,
     ];
 }
 
@@ -58,13 +64,24 @@ pub struct Settings {
     pub automatic: bool,
     /// A primary whose disk has failed continues through a peer.
     pub diskless: bool,
+    /// The secondaries keep dirty maps for each other, and the registry is at a level that relies on them (R62).
+    pub has_secondary_maps: bool,
     pub gap: Option<Gap>,
 }
 
 impl Settings {
     pub fn of(sides: usize) -> Self {
         let (extents, slots, known_equal, automatic) = (2, 2, false, true);
-        Self { sides, extents, slots, known_equal, automatic, diskless: true, gap: None }
+        Self {
+            sides,
+            extents,
+            slots,
+            known_equal,
+            automatic,
+            diskless: true,
+            has_secondary_maps: false,
+            gap: None,
+        }
     }
 
     pub fn random(random: &mut Random, sides: usize, gap: Option<Gap>) -> Self {
@@ -75,6 +92,7 @@ impl Settings {
             known_equal: random.chance(50),
             automatic: random.chance(90),
             diskless: random.chance(70),
+            has_secondary_maps: sides > 2 && random.chance(60),
             gap,
         }
     }

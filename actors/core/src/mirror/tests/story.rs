@@ -39,6 +39,7 @@ fn read(head: &str) -> Story {
             match option.split_once(' ') {
                 Some((number, "copies")) => settings.sides = number.parse().unwrap(),
                 Some((number, "extents" | "extent")) => settings.extents = number.parse().unwrap(),
+                Some(("secondary", "maps")) => settings.has_secondary_maps = true,
                 Some(("known", "equal")) => settings.known_equal = true,
                 Some(("resync", "by hand")) => settings.automatic = false,
                 Some(("no", "going on without a disk")) => settings.diskless = false,

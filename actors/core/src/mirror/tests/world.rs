@@ -171,6 +171,10 @@ impl World {
         };
         let (lineage, config, founder) = (Lineage::new("history-1"), config(sides), name(0));
         world.must(Command::Initialise { lineage, config, founder, text: None });
+        if !world.settings.has_secondary_maps {
+            // At lower levels, a volume has three replicas during a move.
+            Rc::make_mut(&mut world.state).level = None;
+        }
         for side in 1..sides {
             let (id, digest) = (name(side).to_string(), "d".to_owned());
             let expires = WallTime(u64::MAX);

@@ -192,31 +192,43 @@ impl Change<'_> {
         if mutant::is_active(MirrorMutant::AnyCopy) {
             volume.good.insert(server.clone());
         }
-        let mut gone = away.clone();
-        if let Some(crashed) = volume.owner.as_ref().filter(|owner| *owner != server) {
-            // Only the crashed owner's log lists the writes that were in flight. A third replica may differ
-            // from this one in those blocks.
-            let thirds = volume.good.iter().filter(|copy| *copy != crashed && *copy != server);
-            let thirds: BTreeSet<ServerName> = thirds.cloned().collect();
-            if !mutant::is_active(MirrorMutant::NotCompared) {
-                volume.compare.extend(thirds.iter().cloned());
-                gone.extend(thirds);
-            }
-        }
-        let copies = self.replica_servers(name);
-        let has_left = |last| self.state.level() >= Level::REPLICAS && !copies.contains(last);
-        if volume
-            .opened_by
-            .as_ref()
-            .is_some_and(|last| last != server && (copies.len() > 2 || has_left(last)))
-        {
-            // The dirty maps of the outdated replicas are on another server.
-            let others = copies.into_iter().filter(|copy| copy != server && !volume.good.contains(copy));
-            volume.compare.extend(others.collect::<Vec<_>>());
-        }
+        let gone = away | &self.distrust_unrecorded_replicas(name, &mut volume, server);
         (volume.epoch, volume.owner, volume.opened_by) = (epoch, Some(server.clone()), Some(server.clone()));
         mark_outdated(name, &mut volume, &gone)?;
         Ok(volume)
+    }
+
+    /// Demands a full comparison of the replicas whose differences from `server` only the last primary has recorded.
+    /// Returns those that must also be outdated.
+    ///
+    /// From level 37 on, each replica has its own records (R62), and the handshake notices an older mirror process that
+    /// keeps none. It can notice that only while the last primary is still in the set.
+    fn distrust_unrecorded_replicas(
+        &self,
+        name: &VolumeName,
+        volume: &mut Volume,
+        server: &ServerName,
+    ) -> BTreeSet<ServerName> {
+        let (level, replicas) = (self.state.level(), self.replica_servers(name));
+        let has_left = volume
+            .opened_by
+            .as_ref()
+            .is_some_and(|last| level >= Level::REPLICAS && !replicas.contains(last));
+        let mut outdated = BTreeSet::new();
+        if level >= Level::THREE_REPLICAS && !has_left {
+            return outdated;
+        }
+        if let Some(crashed) = volume.owner.as_ref().filter(|owner| *owner != server)
+            && !mutant::is_active(MirrorMutant::NotCompared)
+        {
+            // A third replica may differ from this one in the writes that were in flight.
+            outdated.extend(volume.good.iter().filter(|it| *it != crashed && *it != server).cloned());
+        }
+        if volume.opened_by.as_ref().is_some_and(|last| last != server) && (replicas.len() > 2 || has_left) {
+            volume.compare.extend(replicas.difference(&volume.good).filter(|it| *it != server).cloned());
+        }
+        volume.compare.extend(outdated.iter().cloned());
+        outdated
     }
 
     /// Marks a replica as good: the target of a resync from a good replica, or the owner's own recovered

@@ -1,6 +1,6 @@
-//! Moves a replica to another server without a loss of redundancy (R52).
+//! Changes a volume's set of replicas without a loss of redundancy (R52).
 //!
-//! When a push replaces a server that has up-to-date replicas, the group keeps that server, as its last, until all
+//! When a push replaces or removes a server that has up-to-date replicas, the group keeps that server, as its last, until all
 //! requested servers are up to date. Meanwhile the group's entry differs from the configuration's last version.
 
 use std::borrow::Cow;
@@ -62,7 +62,15 @@ impl Change<'_> {
         };
         let is_replaced =
             |it: &&ServerName| !requested.servers.contains(it) && config.servers.contains_key(*it);
-        let Some(retiring) = before.value.servers.iter().filter(is_replaced).find(has_replicas) else {
+        let mut candidates: Vec<_> =
+            before.value.servers.iter().filter(is_replaced).filter(has_replicas).collect();
+        if self.state.level() >= Level::THREE_REPLICAS {
+            // A server that is down may count as up to date only because no primary has missed it yet.
+            let owner = self.state.groups.get(name).and_then(|entry| entry.ownership.value.owner.as_ref());
+            let is_up = |server| self.state.presence(server).is_some_and(|presence| presence.up);
+            candidates.sort_by_key(|server| (owner != Some(*server), !is_up(*server)));
+        }
+        let Some(&retiring) = candidates.first() else {
             return Cow::Borrowed(requested);
         };
         let mut group = requested.clone();
@@ -75,15 +83,21 @@ impl Change<'_> {
         Cow::Owned(group)
     }
 
-    /// A server that joins a group may bring an old replica, which no dirty map covers.
+    /// Demands a full comparison of the outdated replicas that no dirty map may cover after a change of the set.
+    ///
+    /// A server that joins may bring an old replica. And once a set has become a pair, the handshake no longer notices an
+    /// older mirror process, which has kept no dirty map as a secondary (R62).
     pub(super) fn distrust_new_replicas(&mut self, name: &GroupName, group: &GroupConfig) {
         let before = self.state.groups.get(name).and_then(|entry| entry.config.as_ref());
         let Some(before) = before.filter(|_| self.state.level() >= Level::REPLICAS) else { return };
-        let new: Vec<_> =
-            group.servers.iter().filter(|it| !before.value.servers.contains(it)).cloned().collect();
-        for name in volumes_of(group).filter(|_| !new.is_empty()) {
+        let before = &before.value.servers;
+        let becomes_pair =
+            self.state.level() >= Level::THREE_REPLICAS && before.len() > 2 && group.servers.len() == 2;
+        let distrusted: Vec<_> =
+            group.servers.iter().filter(|it| becomes_pair || !before.contains(it)).cloned().collect();
+        for name in volumes_of(group).filter(|_| !distrusted.is_empty()) {
             let Some(mut volume) = self.state.volumes.get(&name).map(|it| it.value.clone()) else { continue };
-            volume.compare.extend(new.iter().filter(|server| !volume.good.contains(*server)).cloned());
+            volume.compare.extend(distrusted.iter().filter(|it| !volume.good.contains(*it)).cloned());
             self.set_volume(&name, volume);
         }
     }

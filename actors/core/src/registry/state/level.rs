@@ -107,6 +107,8 @@ impl Level {
     pub const STANDBY_CLUSTER: Self = Self(35);
     /// A running group gives up a virtual IP that a push has taken from it, so that another group can start it.
     pub const ADDRESS_HANDOVER: Self = Self(36);
+    /// A mirrored disk can have three replicas. A new primary relies on the dirty maps that it kept as a secondary (R62).
+    pub const THREE_REPLICAS: Self = Self(37);
 
     /// The level assumed for content that only a newer version can read. It is above `KNOWN`, so this version refuses
     /// such content.
@@ -115,7 +117,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::ADDRESS_HANDOVER;
+pub const KNOWN: Level = Level::THREE_REPLICAS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

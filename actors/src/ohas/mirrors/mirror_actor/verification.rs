@@ -4,12 +4,22 @@ use std::{sync::Arc, time::Duration};
 
 use tasuki_core::{
     ids::{Epoch, VolumeName},
-    mirror::verification::{bounded, is_due},
+    internal::replica_sets::may_hide_differences,
+    mirror::{
+        LinkState,
+        state::PeerMode,
+        verification::{bounded, is_due},
+    },
     registry::{Author, Command, Key, Level, mirror::VolumeCommand},
 };
 
 use super::{super::handle::is_busy, Phase, State};
-use crate::{context::Context, ports::volumes::VerifyReport, propose::propose, task};
+use crate::{
+    context::Context,
+    ports::volumes::{PeerView, VerifyReport},
+    propose::propose,
+    task,
+};
 
 /// A scheduled verification that was stopped or failed is repeated after this time, or its interval if that is less.
 const RETRY_DELAY: Duration = Duration::from_secs(3600);
@@ -21,7 +31,9 @@ impl State {
         let Some(every) = self.config.as_ref().and_then(|config| config.disk.verify_every) else { return };
         let (clock, registry) = (&self.context.ports.clock, self.context.state());
         let last = self.volume_slot.inner().verification_active;
-        let has_rested = last.is_none_or(|last| clock.now().since(last) >= every.min(RETRY_DELAY));
+        // Without the third replica, such a verification never counts as complete, and repeating it sooner would not help.
+        let rest = if may_hide_differences(&registry, &self.volume) { every } else { every.min(RETRY_DELAY) };
+        let has_rested = last.is_none_or(|last| clock.now().since(last) >= rest);
         let facts = registry.volumes.get(&self.volume);
         if has_rested && facts.is_some_and(|facts| is_due(&facts.value, Some(every), clock.wall())) {
             self.start_verification();
@@ -42,11 +54,13 @@ impl State {
             .volume_slot
             .path()
             .filter(|path| matches!(self.phase, Phase::Open(_)) && !is_busy(&path.view()));
-        if let Some((path, peer)) =
-            path.zip(self.config.as_ref().and_then(|config| config.rules.peers.first()))
-        {
+        let Some(path) = path else { return };
+        let is_in_sync =
+            |peer: &PeerView| peer.mode == PeerMode::Required && peer.link == LinkState::Connected;
+        // It compares all replicas that are in sync, whichever of them is named.
+        if let Some(peer) = path.view().peers.into_iter().find(is_in_sync) {
             self.volume_slot.inner().verification_active = Some(self.context.ports.clock.now());
-            path.verify(peer, false);
+            path.verify(&peer.server, false);
         }
     }
 
@@ -76,7 +90,7 @@ impl State {
 }
 
 async fn record(context: &Arc<Context>, volume: VolumeName, epoch: Epoch, report: &VerifyReport) {
-    let complete = report.problem.is_none();
+    let complete = report.problem.is_none() && !may_hide_differences(&context.state(), &volume);
     let different = if report.repaired { Vec::new() } else { bounded(&report.different) };
     if context.state().level() < Level::INTEGRITY || !complete && different.is_empty() {
         return;

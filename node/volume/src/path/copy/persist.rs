@@ -27,7 +27,7 @@ impl From<DiskError> for EnterError {
 }
 
 impl ReplicaStore {
-    /// Prepares to be primary under `epoch`. Flushes the data before any is read, makes the old activity
+    /// Prepares to log writes under `epoch`, as a primary or as a secondary that marks them. Flushes the data before any is read, makes the old activity
     /// log's regions durable in the dirty maps, and then replaces the log.
     ///
     /// # Errors
@@ -140,7 +140,15 @@ impl ReplicaStore {
             }
         };
         let logged = table.clone();
-        self.with_management(move |it| it.log(&table)).await?;
+        self.with_management(move |it| {
+            it.log(&table)?;
+            // A secondary's log may have been closed meanwhile, by the end of a resync. A closed log is never read.
+            match it.copy() {
+                copy if copy.crashed => Ok(()),
+                copy => it.store(|superblock| superblock.primary = Some(copy.epoch)),
+            }
+        })
+        .await?;
         self.journal().activity.logged(&logged);
         Ok(())
     }

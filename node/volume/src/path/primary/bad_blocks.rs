@@ -49,6 +49,23 @@ impl Engine {
         Ok(whole.freeze())
     }
 
+    /// For a diskless primary whose peer in `slot` cannot read a range. Nothing is repaired.
+    pub(super) async fn read_from_another_peer(
+        &self,
+        slot: usize,
+        offset: u64,
+        length: u32,
+    ) -> Result<Bytes, BlockError> {
+        for peer in self.in_sync_peers().into_iter().filter(|peer| peer.slot != slot) {
+            if let Ok(bytes) = self.read_from_peer(peer.slot, offset, length).await
+                && self.is_still_in_sync(&peer)
+            {
+                return Ok(bytes);
+            }
+        }
+        Err(BlockError::Io)
+    }
+
     /// Completes a client's read with the peers' copies of its bad blocks.
     pub(super) async fn complete_read(self: &Rc<Self>, read: PartialRead) -> Result<Bytes, BlockError> {
         let mut bytes = BytesMut::from(&read.bytes[..]);
@@ -114,7 +131,7 @@ impl Engine {
 
     /// A peer that gets the writes has the current content, unless its dirty map names the block, or it may be an
     /// incomplete copy (R50).
-    async fn current_block_of_any_peer(&self, offset: u64) -> Option<Bytes> {
+    pub(in crate::path) async fn current_block_of_any_peer(&self, offset: u64) -> Option<Bytes> {
         let slots = self.peers.borrow().len();
         for slot in 0..slots {
             let is_current = {

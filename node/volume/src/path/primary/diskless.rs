@@ -8,11 +8,23 @@ use tasuki_core::{
     mirror::{consistency::ConsistencyGroup, history::History},
 };
 
-use super::{Engine, IoRoute};
-use crate::path::{copy::DiskError, frame::Body};
+use super::{Engine, IoRoute, Session};
+use crate::path::{
+    copy::DiskError,
+    frame::{Body, MAX_SPANS_PER_FRAME},
+    work::work,
+};
 
-/// Spans in one frame.
-const MAX_SPANS_PER_FRAME: usize = 8192;
+/// Has a peer mark these extents as dirty for this primary. `None` if the stream ends first.
+async fn record_spans(session: &Session, mut spans: Vec<(u64, u64)>) -> Option<()> {
+    loop {
+        let part = spans.split_off(spans.len().saturating_sub(MAX_SPANS_PER_FRAME));
+        session.ask(Body::Record(part), Bytes::new()).await?;
+        if spans.is_empty() {
+            return Some(());
+        }
+    }
+}
 
 impl Engine {
     /// Routes reads and writes through this peer. First records there the extents that the local disk may
@@ -23,16 +35,17 @@ impl Engine {
             self.changed();
         }
         // No write starts until this function ends.
-        let mut spans = self.copy.journal().local_unflushed();
+        let spans = self.copy.journal().local_unflushed();
         let gone = || "its stream has ended".to_owned();
         let session = self.session(slot).filter(|session| session.is_used()).ok_or_else(gone)?;
-        loop {
-            let part = spans.split_off(spans.len().saturating_sub(MAX_SPANS_PER_FRAME));
-            session.ask(Body::Record(part), Bytes::new()).await.ok_or_else(gone)?;
-            if spans.is_empty() {
-                break;
-            }
+        // A later resync may come from another peer. This one does not wait for it, because it may hang.
+        for other in self.in_sync_peers().into_iter().filter(|other| other.slot != slot) {
+            let spans = spans.clone();
+            work(async move {
+                let _its_stream_has_ended = record_spans(&other.session, spans).await;
+            });
         }
+        record_spans(&session, spans).await.ok_or_else(gone)?;
         self.route.set(IoRoute::Peer(slot));
         // That peer gets every write from now on, so this volume cannot fall behind with the others (R51).
         self.group().give_up(&self.copy);

@@ -45,6 +45,13 @@ pub struct PeerAnswer {
     pub end: bool,
 }
 
+impl PeerAnswer {
+    /// The answer to a query.
+    pub fn number(&self) -> Option<u64> {
+        self.data.first_chunk().copied().map(u64::from_le_bytes)
+    }
+}
+
 /// A flush in flight.
 pub struct Barrier {
     /// The frame's number.

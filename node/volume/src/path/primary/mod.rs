@@ -13,10 +13,12 @@
 //! | [`resize`] | online resize |
 //! | [`peers`] | connections to peers, and their replication modes |
 //! | [`provenance`] | the write counters, which show that a replica was restored |
+//! | [`checkpoint`] | tells two secondaries which writes they have in common |
 //! | [`topology`] | changes of the peers, and keeping step with the group's other volumes |
 //! | [`diskless`] | continuing through a peer after a local disk failure |
 
 mod bad_blocks;
+mod checkpoint;
 mod diskless;
 mod flight;
 mod flush;
@@ -45,6 +47,7 @@ use tasuki_core::{
 };
 use tokio::sync::{Notify, Semaphore};
 
+pub(super) use self::checkpoint::InSyncPeer;
 use self::{flight::Flight, flush_predictor::FlushPredictor, peers::Peer};
 pub use self::{requests::Barrier, session::Session};
 use super::{
@@ -104,6 +107,7 @@ pub struct Engine {
     flushing: Cell<bool>,
     /// Predicts flushes.
     flush_predictor: Cell<FlushPredictor>,
+    checkpoint_lock: tokio::sync::Mutex<()>,
     /// Wakes the callers of `until`.
     changed: Notify,
 }
@@ -137,6 +141,7 @@ impl Engine {
             write_latency: Cell::new((0, 0)),
             flushing: Cell::new(false),
             flush_predictor: Cell::new(FlushPredictor::default()),
+            checkpoint_lock: tokio::sync::Mutex::default(),
             changed: Notify::new(),
             shared,
         });
@@ -318,6 +323,9 @@ impl Engine {
         let views: Vec<PeerView> = views.collect();
         self.copy.watch_requests(self.shared.limits().disk_timeout, self.has_substitute());
         drop(peers);
+        if self.primary.get().is_none() {
+            self.shared.activity().outvoted.clear();
+        }
         let mut status = self.shared.status();
         status.peers = views;
         status.primary = self.primary.get();

@@ -287,7 +287,7 @@ impl Engine {
             session
         };
         self.shared.activity().peer_latency.insert(peer.clone(), session.latency.clone());
-        let differing = self.copy.differing(&peer);
+        let differing = self.copy.differing(&peer).max(self.must_resync_with_group(slot).into());
         self.shared.tell(VolumeEvent::PeerMet { welcome, differing });
         self.changed();
         let ended = tokio::select! {

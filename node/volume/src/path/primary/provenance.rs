@@ -11,11 +11,11 @@ use tasuki_core::mirror::{
 };
 use tokio::task::AbortHandle;
 
-use super::{Engine, Session, peers::Peer};
+use super::{Engine, InSyncPeer, Session, peers::Peer};
 use crate::path::frame::{Provenance, Query};
 
 /// The counters do not show a restore that loses only the writes of this last period.
-const COUNT_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const COUNT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Engine {
     /// Of this replica and of the peer, if both keep one.
@@ -83,6 +83,24 @@ impl Engine {
             let (own, theirs) = self.provenances(slot)?;
             self.raise_counters(slot, session, own.counter.or(theirs.counter).unwrap_or_default() + 1)
                 .await?;
+        }
+        Some(())
+    }
+
+    /// Raises the counters that the secondaries keep for each other. They are equal, so a lower counter first catches up.
+    pub(super) async fn increment_counters_between(&self, increments: u32) -> Option<()> {
+        let peers = self.in_sync_peers();
+        let raise = async |on: &InSyncPeer, peer: &InSyncPeer, to| {
+            on.session.query(Query::RaiseCounterFor(peer.server.clone(), to)).await
+        };
+        for (at, one) in peers.iter().enumerate() {
+            for other in &peers[..at] {
+                let current = raise(one, other, 0).await?.max(raise(other, one, 0).await?);
+                for to in current..=current + u64::from(increments) {
+                    raise(one, other, to).await?;
+                    raise(other, one, to).await?;
+                }
+            }
         }
         Some(())
     }

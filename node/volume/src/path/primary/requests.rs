@@ -149,7 +149,9 @@ impl Engine {
                 IoRoute::Peer(slot) if self.session(slot).is_some_and(|session| session.is_used()) => {
                     match self.read_from_peer(slot, offset, length).await {
                         Ok(bytes) => return Ok(bytes),
-                        Err(PeerReadError::BadBlock) => return Err(BlockError::Io),
+                        Err(PeerReadError::BadBlock) => {
+                            return Box::pin(self.read_from_another_peer(slot, offset, length)).await;
+                        }
                         Err(PeerReadError::Stream) => {}
                     }
                 }
@@ -307,12 +309,13 @@ impl Engine {
     /// Sends a write to every peer in use.
     fn send_to_peers(&self, number: u64, offset: u64, change: &Change) -> Vec<PeerLeg> {
         let mut legs = Vec::new();
-        for (slot, peer) in self.peers.borrow().iter().enumerate() {
+        // Any of the peers may be the source of this replica's resync.
+        let record = matches!(self.route.get(), IoRoute::Peer(_));
+        for peer in self.peers.borrow().iter() {
             let Some(session) = peer.session.as_ref().filter(|_| peer.in_use()) else {
                 legs.push(PeerLeg::Recorded);
                 continue;
             };
-            let record = self.route.get() == IoRoute::Peer(slot);
             let (body, data) = match change {
                 Change::Bytes(bytes) => (Body::Write { offset, record }, bytes.clone()),
                 Change::Trim(length) => (Body::Trim { offset, length: *length, record }, Bytes::new()),

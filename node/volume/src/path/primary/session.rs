@@ -228,11 +228,23 @@ impl Session {
         }
     }
 
+    /// Whether the stream's protocol is at least of this version.
+    pub fn speaks(&self, version: u32) -> bool {
+        self.encoding.wire >= version
+    }
+
     /// `None` if the peer's version does not have this query, or a stream ends first.
     pub(in crate::path) async fn query(&self, query: Query) -> Option<u64> {
-        let data = postcard::to_stdvec(&query).ok().filter(|_| self.encoding.wire >= query.since())?;
-        let answer = self.ask_beside(Body::Measure, data.into()).await?;
-        answer.data.first_chunk().copied().map(u64::from_le_bytes)
+        self.ask_beside(Body::Measure, self.encode_query(&query)?).await?.number()
+    }
+
+    /// The same on the stream of the writes, where it follows those that were sent already.
+    pub(in crate::path) async fn query_after_writes(&self, query: Query) -> Option<u64> {
+        self.ask(Body::Measure, self.encode_query(&query)?).await?.number()
+    }
+
+    fn encode_query(&self, query: &Query) -> Option<Bytes> {
+        postcard::to_stdvec(query).ok().filter(|_| self.speaks(query.since())).map(Bytes::from)
     }
 
     /// The age of the oldest unacknowledged frame.

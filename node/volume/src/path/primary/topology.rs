@@ -64,6 +64,15 @@ impl Engine {
         self.in_group(slot, |group, volume| group.fall_behind(volume, is_new));
     }
 
+    /// Whether a peer cannot be in sync, because it lacks writes of another volume. After a failover, that is the usual
+    /// state of the third replica of an idle volume. Saying so in the handshake spares the promotion a timeout.
+    pub(super) fn must_resync_with_group(&self, slot: usize) -> bool {
+        let has_third_replica = self.copy.journal().peers().len() > 1;
+        has_third_replica
+            && self.has_own_disk()
+            && self.in_group(slot, |group, volume| !group.clone().admit(volume))
+    }
+
     /// Ends the sessions with peers that have missed a write of another volume. A diskless volume has no other replica.
     pub(super) fn follow_group(&self) {
         let peers = self.peers.borrow().len();

@@ -54,7 +54,7 @@ impl Engine {
             }
             if is_shared() {
                 let compared =
-                    timeout(READ_TIMEOUT, self.compare_run(session, offset, SAMPLE_SIZE as u32)).await;
+                    timeout(READ_TIMEOUT, self.compare_run(&[session], offset, SAMPLE_SIZE as u32)).await;
                 let Ok(Ok(found)) = compared else { break };
                 different.extend(found.different.into_iter().filter(|_| is_shared() && self.has_own_disk()));
             }

@@ -8,13 +8,15 @@ use std::{
 
 use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
-use tasuki_core::mirror::{LinkState, consistency::ConsistencyGroup, resync::RUN, state::PeerMode};
+use tasuki_core::mirror::{
+    LinkState, bad_blocks::BLOCK_SIZE, consistency::ConsistencyGroup, resync::RUN, state::PeerMode, wire,
+};
 
 use super::{MAX_RUNS_IN_FLIGHT, ResyncProgress, sums};
 use crate::path::{
     copy::DiskError,
     events::VolumeEvent,
-    frame::{Body, Query},
+    frame::{Body, MAX_SPANS_PER_FRAME, Query},
     lacking::lacking,
     options::lacks,
     primary::{Engine, Session},
@@ -142,6 +144,8 @@ impl Engine {
                 }
             }
         }
+        // The next step erases the evidence of a restore or a changed device, so the target's maps must cover that first.
+        self.announce_extents(slot, session).await?;
         self.level_provenances(slot, session).await.ok_or(ResyncError::Stream)?;
         // A stopped resync's blocks in flight must arrive before newer writes.
         session.fence().await.ok_or(ResyncError::Stream)?;
@@ -151,6 +155,8 @@ impl Engine {
         self.use_session(slot, session);
         // Holes are skipped without a lock, so the writes that went to this replica alone must have completed.
         drop(self.ranges.hold(0, u64::MAX).await);
+        // Again, for the writes that went to this replica alone meanwhile.
+        self.announce_extents(slot, session).await?;
         let geometry = self.copy.geometry();
         let total = self.copy.differing(&self.name_of(slot)) * geometry.extent;
         let progress = ResyncProgress::new(self, slot, LinkState::SyncSource, total);
@@ -174,6 +180,16 @@ impl Engine {
         self.await_group(slot, ConsistencyGroup::end_resync).await;
         session.ask(Body::SyncEnd(self.history()), Bytes::new()).await.ok_or(ResyncError::Stream)?;
         self.copy.keep_maps(true).await?;
+        Ok(())
+    }
+
+    /// Has the target mark all that will be overwritten as dirty for the other secondaries (R62).
+    async fn announce_extents(&self, slot: usize, session: &Session) -> Result<(), ResyncError> {
+        if self.copy.journal().peers().len() > 1 && session.speaks(wire::SECONDARY_MAPS) {
+            for spans in lacking(&self.copy, &self.name_of(slot)).chunks(MAX_SPANS_PER_FRAME) {
+                session.query(Query::MarkResync(spans.to_vec())).await.ok_or(ResyncError::Stream)?;
+            }
+        }
         Ok(())
     }
 
@@ -328,9 +344,15 @@ impl Engine {
             for (offset, bytes) in read.readable() {
                 sent += self.copy_part(session, heuristic, offset, bytes, held.as_ref()).await?;
             }
-            // R57: whatever the target has in such a block must never be read as the volume's data.
             for block in read.bad {
-                is_complete &= session.query(Query::MarkLost(block)).await == Some(1);
+                let offset = block * BLOCK_SIZE;
+                match self.current_block_of_any_peer(offset).await {
+                    Some(bytes) => {
+                        sent += self.copy_part(session, heuristic, offset, bytes, held.as_ref()).await?
+                    }
+                    // R57: whatever the target has in such a block must never be read as the volume's data.
+                    None => is_complete &= session.query(Query::MarkLost(block)).await == Some(1),
+                }
             }
         }
         drop(held);

@@ -1,11 +1,13 @@
 //! Online verification: compares the replicas while writes continue.
 
-use std::{cell::Cell, rc::Rc, time::Instant};
+use std::{cell::Cell, collections::BTreeSet, iter, rc::Rc, time::Instant};
 
 use bytes::Bytes;
+use futures::future::join_all;
 use tasuki_core::{
     ids::ServerName,
-    mirror::{LinkState, bad_blocks::BLOCK_SIZE, resync::RUN, state::PeerMode},
+    internal::replica_sets::outvoted,
+    mirror::{LinkState, bad_blocks::BLOCK_SIZE, resync::RUN},
 };
 
 use super::{ResyncProgress, repair::Repair, sums};
@@ -13,7 +15,7 @@ use crate::path::{
     copy::DiskError,
     events::{VerifyReport, VolumeEvent},
     frame::Body,
-    primary::{Engine, Session},
+    primary::{Engine, InSyncPeer, Session},
     work::work,
 };
 
@@ -23,47 +25,83 @@ const CHECKSUM_CHUNK_BYTES: u32 = BLOCK_SIZE as u32;
 const MAX_DIFFERING_SPANS: usize = 10_000;
 
 /// The result of comparing one run.
+#[derive(Default)]
 pub(super) struct Comparison {
     /// The local content.
     own: Bytes,
     /// Offsets and lengths in bytes.
     pub different: Vec<(u64, u64)>,
-    /// The blocks that either replica cannot read. They do not count as different.
+    /// The blocks that a replica cannot read. They do not count as different.
     bad_blocks: Vec<u64>,
+    /// The replicas that differ from a majority: 0 is the local one, and the peers follow.
+    outvoted: BTreeSet<usize>,
+}
+
+/// A verification of all replicas that were in sync when it began.
+struct Verification {
+    /// The peer that shows its progress.
+    slot: usize,
+    peers: Vec<InSyncPeer>,
+    is_stopped: Rc<Cell<bool>>,
+    repair: Option<Repair>,
+    report: VerifyReport,
+    outvoted: BTreeSet<usize>,
 }
 
 impl Engine {
-    /// Compares a peer's replica with the local one, and ends with `Verified`. With a `source`, the differences are
-    /// repaired from that server's replica.
+    /// Compares the replicas that are in sync, of which the peer in `slot` must be one, and ends with `Verified`. With a
+    /// `source`, the differences are repaired from that server's replica.
     pub fn verify(self: &Rc<Self>, slot: usize, source: Option<ServerName>) {
-        let peer = self.name_of(slot);
-        let mut repair = source.and_then(|source| Repair::new(self, &peer, source));
-        let mut report = VerifyReport { peer: Some(peer), ..VerifyReport::default() };
+        let peers = self.in_sync_peers();
+        let only_peer = (peers.len() < 2).then(|| self.name_of(slot));
+        let mut report = VerifyReport { peer: only_peer, ..VerifyReport::default() };
+        let repair = source.as_ref().and_then(|source| Repair::new(self, &peers, source));
         // This would end a running resync.
-        let is_required = self.peers.borrow().get(slot).is_some_and(|peer| peer.mode == PeerMode::Required);
-        let Some(session) = self.session(slot).filter(|session| session.is_used() && is_required) else {
+        if !peers.iter().any(|peer| peer.slot == slot) {
             report.problem = Some("the peer is not in sync, so there is nothing to compare".to_owned());
+        } else if let Some(source) = source.filter(|_| repair.is_none()) {
+            report.problem = Some(format!("{source} is not in sync, so nothing is repaired from it"));
+        }
+        if report.problem.is_some() {
             return self.shared.tell(VolumeEvent::Verified(report));
+        }
+        let (engine, is_stopped) = (self.clone(), Rc::new(Cell::new(false)));
+        let mut verification = Verification {
+            slot,
+            peers,
+            is_stopped: is_stopped.clone(),
+            repair,
+            report,
+            outvoted: BTreeSet::new(),
         };
-        let engine = self.clone();
-        let stopped = Rc::new(Cell::new(false));
-        let stop = stopped.clone();
         let work = work(async move {
-            report.problem =
-                engine.compare(slot, &session, &stopped, repair.as_mut(), &mut report).await.err();
-            report.saved = repair.and_then(|repair| repair.image());
-            report.repaired = report.saved.is_some() && report.problem.is_none();
-            if report.repaired || report.problem.is_none() && report.different.is_empty() {
-                engine.mark_verified(slot, &session).await;
-            }
-            engine.set_progress(slot, None, None);
-            engine.shared.tell(VolumeEvent::Verified(report));
+            verification.report.problem = engine.compare(&mut verification).await.err();
+            engine.finish_verification(verification).await;
         });
         if let Some(peer) = self.peers.borrow_mut().get_mut(slot) {
             peer.stop_work();
             peer.work = Some(work.abort_handle());
-            peer.check = Some(stop);
+            peer.check = Some(is_stopped);
         }
+    }
+
+    async fn finish_verification(&self, verification: Verification) {
+        let Verification { slot, peers, repair, mut report, outvoted, .. } = verification;
+        report.saved = repair.and_then(|repair| repair.saved());
+        report.repaired = report.saved.is_some() && report.problem.is_none();
+        let are_equal = report.repaired || report.problem.is_none() && report.different.is_empty();
+        for peer in peers.iter().filter(|_| are_equal) {
+            self.mark_verified(peer.slot, &peer.session).await;
+        }
+        let servers = iter::once(&self.copy.server).chain(peers.iter().map(|peer| &peer.server));
+        let outvoted = servers.enumerate().filter(|(at, _)| !are_equal && outvoted.contains(at));
+        let mut outvoted: BTreeSet<_> = outvoted.map(|(_, server)| server.clone()).collect();
+        if report.problem.is_some() {
+            outvoted.append(&mut self.shared.activity().outvoted);
+        }
+        self.shared.activity().outvoted = outvoted;
+        self.set_progress(slot, None, None);
+        self.shared.tell(VolumeEvent::Verified(report));
     }
 
     /// Stops the running verifications, which report their partial results.
@@ -76,32 +114,30 @@ impl Engine {
     }
 
     /// The error says why it ended early.
-    async fn compare(
-        self: &Rc<Self>,
-        slot: usize,
-        session: &Rc<Session>,
-        stopped: &Cell<bool>,
-        mut repair: Option<&mut Repair>,
-        report: &mut VerifyReport,
-    ) -> Result<(), String> {
+    async fn compare(self: &Rc<Self>, verification: &mut Verification) -> Result<(), String> {
+        let Verification { slot, peers, is_stopped, repair, report, outvoted } = verification;
         let size = self.copy.geometry().size;
-        let progress = ResyncProgress::new(self, slot, LinkState::Connected, size);
+        let sessions: Vec<&Session> = peers.iter().map(|peer| &*peer.session).collect();
+        let progress = ResyncProgress::new(self, *slot, LinkState::Connected, size);
         progress.publish(self);
         for offset in (0..size).step_by(RUN as usize) {
-            if stopped.get() {
+            if is_stopped.get() {
                 return Err("it was stopped".to_owned());
             }
             let (began, length) = (Instant::now(), (size - offset).min(RUN));
-            // With the range locked, no write is in flight, so any difference is real.
+            // With the range locked, no write is in flight, so any difference between replicas in sync is real.
             let held = self.ranges.hold(offset, offset + length).await;
-            let Comparison { own, different, bad_blocks } =
-                self.compare_run(session, offset, length as u32).await?;
-            different.iter().for_each(|range| append(&mut report.different, *range));
-            match repair.as_mut().filter(|_| !different.is_empty()) {
-                Some(repair) => repair.run(self, slot, (offset, own, held), &different).await?,
+            if let Some(peer) = peers.iter().find(|peer| !self.is_still_in_sync(peer)) {
+                return Err(format!("{} is no longer in sync", peer.server));
+            }
+            let found = self.compare_run(&sessions, offset, length as u32).await?;
+            found.different.iter().for_each(|range| append(&mut report.different, *range));
+            outvoted.extend(found.outvoted);
+            match repair.as_mut().filter(|_| !found.different.is_empty()) {
+                Some(repair) => repair.run(self, peers, (offset, found.own, held), &found.different).await?,
                 None => drop(held),
             }
-            for block in bad_blocks {
+            for block in found.bad_blocks {
                 // In its own task, which keeps the block locked even if the verification is cancelled.
                 let engine = self.clone();
                 let _the_report_lists_what_stays_bad =
@@ -114,12 +150,15 @@ impl Engine {
             progress.advance(self, length, 0);
             progress.throttle(self, length, began).await;
         }
-        Ok(())
+        match self.in_sync_peers().into_iter().find(|now| peers.iter().all(|peer| peer.slot != now.slot)) {
+            Some(late) => Err(format!("{} has come into sync meanwhile, and was not compared", late.server)),
+            None => Ok(()),
+        }
     }
 
     pub(super) async fn compare_run(
         &self,
-        session: &Session,
+        sessions: &[&Session],
         offset: u64,
         length: u32,
     ) -> Result<Comparison, String> {
@@ -127,19 +166,23 @@ impl Engine {
             let read = self.copy.read_partly(offset, length).await?;
             Ok::<_, DiskError>((sums::of_partial(&read, CHECKSUM_CHUNK_BYTES).await?, read.bytes))
         };
-        let asked = Body::Sums { offset, length, chunk: CHECKSUM_CHUNK_BYTES };
-        let (own, theirs) = tokio::join!(own, session.ask(asked, Bytes::new()));
+        let request = Body::Sums { offset, length, chunk: CHECKSUM_CHUNK_BYTES };
+        let answers = join_all(sessions.iter().map(|session| session.ask(request.clone(), Bytes::new())));
+        let (own, answers) = tokio::join!(own, answers);
         let (own, bytes) =
             own.inspect_err(|why| self.disk_failed(why)).map_err(|why| format!("the disk failed: {why}"))?;
-        let theirs = theirs.ok_or("the stream or the peer's disk failed")?.data;
-        let mut found = Comparison { own: bytes, different: Vec::new(), bad_blocks: Vec::new() };
+        let answers: Vec<_> =
+            answers.into_iter().collect::<Option<_>>().ok_or("the stream or the peer's disk failed")?;
+        let mut found = Comparison { own: bytes, ..Comparison::default() };
         for (at, own_sum) in own.chunks(sums::SUM).enumerate() {
-            let (their_sum, from) =
-                (theirs.get(at * sums::SUM..(at + 1) * sums::SUM), at as u64 * BLOCK_SIZE);
-            if [Some(own_sum), their_sum].contains(&Some(&sums::UNREADABLE[..])) {
+            let their_sums =
+                answers.iter().map(|answer| answer.data.get(at * sums::SUM..(at + 1) * sums::SUM));
+            let (all_sums, from) = (iter::once(Some(own_sum)).chain(their_sums), at as u64 * BLOCK_SIZE);
+            if all_sums.clone().any(|sum| sum == Some(&sums::UNREADABLE[..])) {
                 found.bad_blocks.push((offset + from) / BLOCK_SIZE);
-            } else if their_sum != Some(own_sum) {
+            } else if all_sums.clone().any(|sum| sum != Some(own_sum)) {
                 append(&mut found.different, (offset + from, (u64::from(length) - from).min(BLOCK_SIZE)));
+                found.outvoted.extend(outvoted(&all_sums.collect::<Vec<_>>()));
             }
         }
         Ok(found)

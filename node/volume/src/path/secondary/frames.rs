@@ -10,11 +10,11 @@ use tasuki_core::{
 };
 use tokio::sync::{Notify, mpsc};
 
-use super::{ReplicaGate, resync_stream::ResyncStreamSlot, saved, writes::Writes};
+use super::{ReplicaGate, marking::LoggedWrite, resync_stream::ResyncStreamSlot, saved, writes::Writes};
 use crate::path::{
-    copy::{Change, DiskError, EnterError, ReplicaStore},
+    copy::{Change, DiskError, ReplicaStore},
     events::VolumeEvent,
-    frame::{Body, FRAME_LIMIT, Frame, FrameEncoding, Query, decode, encode},
+    frame::{Body, FRAME_LIMIT, Frame, FrameEncoding, MAX_SPANS_PER_FRAME, Query, decode, encode},
     lacking::lacking,
     options::{Counters, lacks},
     resync::sums,
@@ -23,8 +23,6 @@ use crate::path::{
 
 /// Writes up to this size that arrive together go to the disk together.
 const MAX_BATCHED_WRITE_BYTES: u64 = 128 * 1024;
-/// Spans in one frame.
-const MAX_SPANS_PER_FRAME: usize = 4096;
 /// The reason given when a session is stopped.
 const STOP_REASON: &str = "a newer stream has begun, or the volume is closed";
 
@@ -46,7 +44,7 @@ impl Leftovers {
 }
 
 /// Why a session ends.
-enum SessionEnd {
+pub(super) enum SessionEnd {
     Stream(StreamEnded),
     Disk(DiskError),
     /// The disk may recover, so this is not recorded.
@@ -65,19 +63,12 @@ impl From<DiskError> for SessionEnd {
     }
 }
 
-impl From<EnterError> for SessionEnd {
-    fn from(error: EnterError) -> Self {
-        match error {
-            EnterError::Disk(why) => Self::Disk(why),
-            EnterError::Full => Self::Stream(StreamEnded("the activity log is full".to_owned())),
-        }
-    }
-}
-
-struct Session<'a> {
-    gate: &'a ReplicaGate,
-    primary: ServerName,
-    epoch: Epoch,
+pub(super) struct Session<'a> {
+    pub gate: &'a ReplicaGate,
+    pub primary: ServerName,
+    pub epoch: Epoch,
+    /// It has taken over the activity log, to mark its writes for another replica.
+    pub has_activity_log: bool,
     encoding: FrameEncoding,
     /// The slot for the resync stream; `None` in that stream itself.
     resync_slot: Option<&'a ResyncStreamSlot>,
@@ -113,6 +104,7 @@ impl ReplicaGate {
             gate: self,
             primary: primary.clone(),
             epoch,
+            has_activity_log: false,
             encoding,
             resync_slot,
             sink,
@@ -183,7 +175,7 @@ impl ReplicaGate {
 }
 
 impl Session<'_> {
-    fn copy(&self) -> &Arc<ReplicaStore> {
+    pub(super) fn copy(&self) -> &Arc<ReplicaStore> {
         &self.gate.copy
     }
 
@@ -280,7 +272,7 @@ impl Session<'_> {
                 self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Record(spans) => {
-                self.mark_dirty(&spans).await?;
+                self.mark_for_primary(&spans).await?;
                 self.queue_frame(Body::Answer { of: number }, Bytes::new());
             }
             Body::Read { offset, length } => {
@@ -332,6 +324,9 @@ impl Session<'_> {
 
     async fn answer_query(&mut self, number: u64, query: Query) -> Result<(), DiskError> {
         let (copy, primary) = (self.copy().clone(), self.primary.clone());
+        // Like a resync block, these must take effect before the next frame, which may be a newer write or its fence.
+        let is_ordered =
+            matches!(query, Query::MarkLost(_) | Query::Checkpoint(_) | Query::ConfirmCheckpoint(_));
         let answer = async move {
             let answer = match query {
                 Query::NextData(offset) => copy.next_data(offset).await?,
@@ -340,11 +335,19 @@ impl Session<'_> {
                 Query::Verified => copy.mark_verified().await.map(|()| 0)?,
                 Query::MarkLost(block) => copy.mark_lost(block).await?.into(),
                 Query::TrimsCheaply => copy.trims_cheaply().into(),
+                Query::Checkpoint(peers) => copy.journal().begin_checkpoint(&peers).into(),
+                Query::ConfirmCheckpoint(peers) => copy.confirm_checkpoint(&peers).into(),
+                Query::MarkResync(spans) => copy.mark_resync(&primary, &spans).await.map(|()| 0)?,
+                Query::RaiseCounterFor(peer, to) => {
+                    if to > 0 {
+                        copy.raise_counter(peer.clone(), to).await?;
+                    }
+                    copy.provenance(&peer).and_then(|provenance| provenance.counter).unwrap_or_default()
+                }
             };
             Ok::<_, DiskError>(Bytes::copy_from_slice(&answer.to_le_bytes()))
         };
-        if matches!(query, Query::MarkLost(_)) {
-            // Like a resync block, it must take effect before the next frame: that may be a newer write's fence.
+        if is_ordered {
             let answer = answer.await?;
             self.queue_frame(Body::Answer { of: number }, answer);
         } else {
@@ -377,7 +380,7 @@ impl Session<'_> {
         self.writes.overlap(&(offset..offset.saturating_add(length)))
     }
 
-    async fn wait_for_writes(&mut self) -> Result<(), DiskError> {
+    pub(super) async fn wait_for_writes(&mut self) -> Result<(), DiskError> {
         while let Some(written) = self.writes.next().await {
             self.applied = written?;
         }
@@ -405,68 +408,25 @@ impl Session<'_> {
         if !record {
             copy.refuse_worn_out()?; // a diskless primary has no other replica
         }
-        let recorded = record && !lacks!(self.gate.shared.options, R27NoRecord);
-        let entered = if recorded { Some(self.log_missed_write(offset, length).await?) } else { None };
+        let regions_to_log = self.mark_write(offset, length, record).await?;
         let write = move |flush_follows: bool| async move {
+            let logged = match regions_to_log {
+                // Boxed, because a pair's writes should not carry this state.
+                Some(regions) => Some(Box::pin(LoggedWrite::begin(&copy, regions)).await?),
+                None => None,
+            };
             let result = match flush_follows {
                 true => copy.change_before_flush(offset, change).await,
                 false => copy.change(offset, change).await,
             };
-            if let Some((number, regions)) = entered {
-                let mut journal = copy.journal();
-                journal.local_done(number);
-                journal.activity.leave(regions.0, regions.1);
+            if let Some(logged) = logged {
+                logged.end(&copy);
             }
             result
         };
         self.writes.push(number, offset..offset + length, write);
         // A long write starts at once, while the next frames are decoded.
         Ok(if length > MAX_BATCHED_WRITE_BYTES { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-    }
-
-    /// Records that the diskless primary lacks this write: in its dirty map and, until that is durable, in
-    /// the activity log (R27, R29).
-    async fn log_missed_write(&mut self, offset: u64, length: u64) -> Result<(u64, (u32, u32)), SessionEnd> {
-        let copy = self.copy().clone();
-        let geometry = copy.geometry();
-        let (extents, regions) = (geometry.extents_of(offset, length), geometry.regions_of(offset, length));
-        match copy.enter(regions.0, regions.1).await {
-            Err(EnterError::Full) => {
-                self.wait_for_writes().await?;
-                copy.flush().await?;
-                copy.keep_maps(false).await?;
-                copy.enter(regions.0, regions.1).await?;
-            }
-            entered => entered?,
-        }
-        let mut journal = copy.journal();
-        let slot = journal.slot(&self.primary).ok_or_else(|| self.no_replica_error())?;
-        Ok((journal.begin_for(slot, extents, regions), regions))
-    }
-
-    fn no_replica_error(&self) -> StreamEnded {
-        StreamEnded(format!("{} has no replica of this volume", self.primary))
-    }
-
-    /// The primary has lost its disk, so these extents may be stale there. This replica maintains the
-    /// activity log from now on.
-    async fn mark_dirty(&mut self, spans: &[(u64, u64)]) -> Result<(), SessionEnd> {
-        if lacks!(self.gate.shared.options, R27NoRecord) {
-            return Ok(());
-        }
-        let copy = self.copy().clone();
-        {
-            let mut journal = copy.journal();
-            let slot = journal.slot(&self.primary).ok_or_else(|| self.no_replica_error())?;
-            if let Some(leg) = journal.legs.get_mut(slot) {
-                for (first, end) in spans {
-                    leg.map.set(*first, *end);
-                }
-            }
-        }
-        copy.keep_maps(false).await?;
-        copy.begin_primary(self.epoch).await?;
-        Ok(())
     }
 
     /// `theirs` is the primary's dirty map, if it is known and this replica must be saved first.
@@ -488,6 +448,10 @@ impl Session<'_> {
         copy.snapshot_before_resync().await;
         // R30: the replica marks itself inconsistent before the first block.
         copy.store_state(DiskState::Inconsistent, None).await?;
+        if full {
+            // An older primary does not announce the extents.
+            copy.mark_resync(&self.primary, &[(0, copy.geometry().extents())]).await?;
+        }
         if !lacks!(self.gate.shared.options, R30NoUnion) {
             for part in spans.chunks(MAX_SPANS_PER_FRAME) {
                 self.queue_frame(Body::Extents { of: number, spans: part.to_vec() }, Bytes::new());

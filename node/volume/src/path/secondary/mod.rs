@@ -5,6 +5,7 @@
 //! frames are applied or dropped (R31).
 
 mod frames;
+mod marking;
 mod resync_stream;
 pub mod saved;
 mod writes;
@@ -134,6 +135,8 @@ pub struct ReplicaGate {
     /// The newest epoch, against which each frame is checked.
     epoch: AtomicU64,
     closed: AtomicBool,
+    /// A session has used the activity log.
+    has_logged: AtomicBool,
 }
 
 /// An admitted primary.
@@ -163,6 +166,7 @@ impl ReplicaGate {
             current: tokio::sync::Mutex::default(),
             epoch: AtomicU64::new(epoch),
             closed: AtomicBool::new(false),
+            has_logged: AtomicBool::new(false),
         }
     }
 
@@ -189,6 +193,16 @@ impl ReplicaGate {
         self.closed.store(true, Ordering::Release);
         if let Some(admitted) = self.current.lock().await.take() {
             admitted.end().await;
+        }
+    }
+
+    /// Empties the activity log of a closed secondary. Otherwise its next opening would mark all those regions as dirty.
+    pub async fn close_activity_log(&self) {
+        let status = self.shared.status().clone();
+        // After a failed write, only the log says where this replica may differ.
+        if status.primary.is_none() && status.disk_failed.is_none() && self.has_logged.load(Ordering::Acquire)
+        {
+            let _the_log_stays_then = self.copy.end_primary().await;
         }
     }
 

@@ -36,6 +36,7 @@ impl Volume {
         report.waits_for = activity.waits_for.values().flatten().cloned().collect();
         (report.growth, report.needed_size) = (activity.growth, activity.needed_size);
         report.peers_on_changed_devices.clone_from(&activity.peers_on_changed_devices);
+        report.outvoted.clone_from(&activity.outvoted);
         report
     }
 

@@ -43,6 +43,22 @@ impl Path {
         inner.open.get_mut(&self.which).filter(|live| live.claim == self.claim).map(with)
     }
 
+    /// The secondaries that are in sync clear their dirty maps for each other (R62).
+    fn confirm_checkpoint(&self, inner: &mut Inner) {
+        let modes = inner.open.get(&self.which).into_iter().flat_map(|live| &live.modes);
+        let required = modes.filter(|(_, mode)| **mode == PeerMode::Required).map(|(peer, _)| peer.clone());
+        let in_sync: Vec<_> = required
+            .filter(|peer| {
+                inner.is_set(&self.which, peer) && self.disks.is_connected(inner, &self.which, peer)
+            })
+            .collect();
+        for secondary in &in_sync {
+            if let Some(copy) = inner.copies.get_mut(&(secondary.clone(), self.which.1.clone())) {
+                copy.dirty.retain(|peer, _| !in_sync.contains(peer));
+            }
+        }
+    }
+
     fn change<T>(&self, with: impl FnOnce(&mut Inner) -> T) -> Result<T, VolumeError> {
         let mut inner = self.disks.inner();
         let is_open = inner.open.get(&self.which).is_some_and(|live| live.claim == self.claim);
@@ -253,6 +269,7 @@ impl VolumePath for Path {
         if let Some(met) = live.met.get_mut(peer) {
             met.set = true;
         }
+        self.confirm_checkpoint(&mut inner);
         true
     }
 

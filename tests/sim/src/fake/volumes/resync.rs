@@ -19,7 +19,9 @@ pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: S
         let own = inner.copies.get(&which).map(|copy| copy.differing(&peer)).unwrap_or_default();
         let Some(copy) = inner.copies.get_mut(&there) else { return };
         copy.disk = DiskState::Inconsistent;
-        if full { all() } else { own.union(&copy.differing(&which.0)).copied().collect() }
+        let todo = if full { all() } else { own.union(&copy.differing(&which.0)).copied().collect() };
+        inner.mark_for_others(&there, std::slice::from_ref(&which.0), &todo);
+        todo
     };
     for block in todo {
         loop {

@@ -268,15 +268,7 @@ fn r52_a_replaced_replica_stays_until_its_successor_is_up_to_date() {
     let servers =
         |fixture: &Fixture| fixture.state.groups[&web()].config.as_ref().unwrap().value.servers.clone();
     let replace_lala = |level: Level| {
-        let mut fixture = Fixture::data_on_kiki();
-        fixture.configure_web(|web| web.servers = names(&["kiki", "lala"]));
-        let created = fixture.state.revision;
-        fixture.state.level = Some(crate::registry::Item {
-            value: level,
-            created,
-            modified: created,
-            at: crate::time::WallTime(0),
-        });
+        let mut fixture = Fixture::data_on_kiki().at_level(level);
         fixture.configure_web(|web| web.servers = names(&["kiki", "mimi"]));
         fixture
     };
@@ -317,6 +309,116 @@ fn r52_a_replaced_replica_stays_until_its_successor_is_up_to_date() {
     let (server, without) = ("kiki".into(), set(&[]));
     undone.volume(VolumeCommand::Open { server, group_epoch: Epoch(1), epoch: Epoch(2), without }).unwrap();
     assert!(undone.volume_facts().compare.contains(&ServerName::from("lala")));
+}
+
+impl Fixture {
+    fn at_level(mut self, level: Level) -> Self {
+        let (created, at) = (self.state.revision, crate::time::WallTime(0));
+        self.state.level = Some(crate::registry::Item { value: level, created, modified: created, at });
+        self
+    }
+
+    fn request_replicas(&mut self, servers: &[&str]) {
+        self.configure(|config| {
+            for name in servers {
+                let number = u32::try_from(config.servers.len()).unwrap() + 1;
+                let new = ServerConfig { number, ..config.servers[&"kiki".into()].clone() };
+                config.servers.entry((*name).into()).or_insert(new);
+            }
+            config.groups.get_mut(&web()).unwrap().servers =
+                servers.iter().map(|name| (*name).into()).collect();
+        });
+    }
+
+    /// Like `data_on_kiki`, with a third good replica on momo.
+    fn with_three_replicas() -> Self {
+        let mut fixture = Self::data_on_kiki().at_level(Level::THREE_REPLICAS);
+        fixture.request_replicas(&["kiki", "lala", "momo"]);
+        assert_eq!(fixture.volume_facts().compare, set(&["momo"]));
+        fixture.volume(up_to_date("momo")).unwrap();
+        fixture
+    }
+
+    /// Kiki opens the volume as if `last` had crashed as its primary.
+    fn open_after_crash_of(&mut self, last: &str) -> &Volume {
+        let facts = &mut self.state.volumes.get_mut(&data()).unwrap().value;
+        (facts.owner, facts.opened_by) = (Some(last.into()), Some(last.into()));
+        let (server, without) = ("kiki".into(), set(&[last]));
+        self.volume(VolumeCommand::Open { server, group_epoch: Epoch(1), epoch: Epoch(2), without }).unwrap();
+        self.volume_facts()
+    }
+}
+
+#[test]
+fn only_a_requested_third_replica_needs_level_37() {
+    let level = |fixture: &Fixture| crate::registry::level::of_config(&fixture.state.config().unwrap());
+    assert_eq!(level(&Fixture::with_three_replicas()), Level::THREE_REPLICAS);
+    let mut moving = Fixture::data_on_kiki().at_level(Level::REPLICAS);
+    moving.request_replicas(&["kiki", "momo"]);
+    assert!(level(&moving) < Level::REPLICAS);
+}
+
+#[test]
+fn r62_a_new_primary_relies_on_the_maps_of_the_secondaries_from_level_37_on() {
+    let facts = Fixture::with_three_replicas().open_after_crash_of("lala").clone();
+    assert_eq!((facts.good, facts.compare), (set(&["kiki", "momo"]), set(&[])));
+    let facts =
+        Fixture::with_three_replicas().at_level(Level::ADDRESS_HANDOVER).open_after_crash_of("lala").clone();
+    assert_eq!((facts.good, facts.compare), (set(&["kiki"]), set(&["momo"])));
+}
+
+#[test]
+fn r62_a_set_that_has_become_a_pair_does_not_rely_on_the_maps_of_a_former_secondary() {
+    let mut fixture = Fixture::with_three_replicas();
+    fixture.request_replicas(&["kiki", "momo"]);
+    assert_eq!(fixture.volume_facts().good, set(&["kiki", "momo"]));
+    assert_eq!(fixture.open_after_crash_of("lala").good, set(&["kiki"]));
+
+    let mut fixture = Fixture::with_three_replicas();
+    fixture.volume(outdate(&["momo"])).unwrap();
+    fixture.volume(outdate(&["lala"])).unwrap();
+    fixture.request_replicas(&["kiki", "momo"]);
+    assert!(fixture.volume_facts().compare.contains(&ServerName::from("momo")));
+}
+
+#[test]
+fn r52_only_a_push_that_replaces_two_of_three_replicas_loses_redundancy() {
+    let before = Fixture::with_three_replicas();
+    let dropped = |before: &Fixture, servers: &[&str]| {
+        let mut after = before.clone();
+        after.request_replicas(servers);
+        crate::internal::replica_sets::lost_redundancy(&before.state, &after.state).map(|lost| lost.dropped)
+    };
+    assert_eq!(dropped(&before, &["kiki", "nana", "popo"]), Some(vec!["momo".into()]));
+    for servers in
+        [&["kiki", "lala", "nana"][..], &["kiki", "lala"], &["kiki", "nana"], &["momo", "lala", "kiki"]]
+    {
+        assert_eq!(dropped(&before, servers), None, "{servers:?}");
+    }
+    let mut one_is_dead = before.clone();
+    one_is_dead.volume(outdate(&["momo"])).unwrap();
+    assert_eq!(dropped(&one_is_dead, &["kiki", "nana", "popo"]), None, "lala stays meanwhile");
+}
+
+#[test]
+fn r52_of_two_replaced_servers_the_primary_stays() {
+    let mut fixture = Fixture::with_three_replicas();
+    fixture.request_replicas(&["momo", "lala", "kiki"]);
+    fixture.request_replicas(&["lala", "nana"]);
+    assert_eq!(fixture.state.retiring_replica(&web()), Some(&"kiki".into()));
+}
+
+#[test]
+fn a_known_difference_outlasts_a_verification_without_the_third_replica() {
+    let may_hide =
+        |fixture: &Fixture| crate::internal::replica_sets::may_hide_differences(&fixture.state, &data());
+    let mut fixture = Fixture::with_three_replicas();
+    fixture.volume(verified(&[(0, 4096)], true)).unwrap();
+    assert!(!may_hide(&fixture));
+    fixture.volume(outdate(&["momo"])).unwrap();
+    assert!(may_hide(&fixture));
+    fixture.volume(verified(&[], true)).unwrap();
+    assert!(!may_hide(&fixture), "two of three replicas are still verified on schedule");
 }
 
 /// Like `data_on_kiki`, with a second volume, `log`, that runs diskless.

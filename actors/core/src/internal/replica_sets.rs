@@ -1,0 +1,97 @@
+//! Rules for a mirrored disk with more than two replicas: which pushes keep its redundancy, and which replica a
+//! verification blames.
+
+use std::collections::BTreeSet;
+
+use crate::{
+    ids::{ServerName, VolumeName},
+    registry::State,
+};
+
+/// The most replicas that an operator can request. The metadata has room for one more, which a move needs.
+pub const MAX_REPLICAS: usize = 3;
+
+/// Begins the problem of a primary whose last verification has outvoted a replica.
+const OUTVOTED: &str = "TSK-1809: differing from the majority: ";
+
+/// A volume that a push would leave with too few up-to-date replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostRedundancy {
+    pub volume: VolumeName,
+    /// The servers whose up-to-date replicas would be dropped at once.
+    pub dropped: Vec<ServerName>,
+}
+
+/// Whether a push leaves fewer up-to-date replicas than there were, and fewer than it requests (R52). Only one replaced
+/// server stays until its successor is up to date, so that happens when a push replaces two of three.
+#[must_use]
+pub fn lost_redundancy(before: &State, after: &State) -> Option<LostRedundancy> {
+    before.volumes.iter().find_map(|(name, item)| {
+        let group = &item.value.group;
+        let servers_in =
+            |state: &State| Some(state.groups.get(group)?.config.as_ref()?.value.servers.clone());
+        let (earlier, servers) = (servers_in(before)?, servers_in(after)?);
+        let requested = after.awaited_config(group).map_or(servers.len(), |config| config.servers.len());
+        let up_to_date = earlier.into_iter().filter(|server| item.value.good.contains(server));
+        let (kept, dropped): (Vec<_>, Vec<_>) = up_to_date.partition(|server| servers.contains(server));
+        let is_lost = requested > 2 && !dropped.is_empty() && kept.len() < requested;
+        (is_lost && after.volumes.contains_key(name))
+            .then(|| LostRedundancy { volume: name.clone(), dropped })
+    })
+}
+
+/// Whether a known difference may be on a third replica that is outdated, and which a verification thus leaves out.
+#[must_use]
+pub fn may_hide_differences(state: &State, volume: &VolumeName) -> bool {
+    let Some(facts) = state.volumes.get(volume).map(|item| &item.value) else { return false };
+    let config = state.groups.get(&facts.group).and_then(|entry| entry.config.as_ref());
+    let is_one_left_out = |servers: &[ServerName]| servers.len() > 2 && servers.len() > facts.good.len();
+    !facts.differences().is_empty() && config.is_some_and(|config| is_one_left_out(&config.value.servers))
+}
+
+/// The positions of the replicas whose checksum of a block differs from that of the majority. Empty without a majority.
+#[must_use]
+pub fn outvoted<T: PartialEq>(checksums: &[T]) -> Vec<usize> {
+    let is_majority = |one: &&T| checksums.iter().filter(|other| other == one).count() * 2 > checksums.len();
+    let Some(majority) = checksums.iter().find(is_majority) else { return Vec::new() };
+    (0..checksums.len()).filter(|at| checksums[*at] != *majority).collect()
+}
+
+/// The primary's problem, which carries the outvoted replicas to the other servers.
+pub(crate) fn describe_outvoted(servers: &BTreeSet<ServerName>) -> Option<String> {
+    let names: Vec<&str> = servers.iter().map(ServerName::as_str).collect();
+    (!names.is_empty()).then(|| format!("{OUTVOTED}{}", names.join(", ")))
+}
+
+/// The outvoted replicas that a primary's problem names. Empty for any other problem.
+#[must_use]
+pub fn outvoted_in(problem: &str) -> Vec<ServerName> {
+    problem
+        .strip_prefix(OUTVOTED)
+        .into_iter()
+        .flat_map(|names| names.split(", "))
+        .map(ServerName::new)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_majority_outvotes_a_replica() {
+        assert_eq!([outvoted(&[1, 2, 1]), outvoted(&[2, 1, 1]), outvoted(&[1, 1, 1, 2])], [[1], [0], [3]]);
+        for checksums in [&[1, 1, 1][..], &[1, 2], &[1, 2, 3], &[1, 1, 2, 2]] {
+            assert!(outvoted(checksums).is_empty(), "{checksums:?}");
+        }
+    }
+
+    #[test]
+    fn the_outvoted_replicas_are_read_back_from_the_problem() {
+        let servers = ["lala", "mimi"].map(ServerName::from);
+        let problem = describe_outvoted(&servers.clone().into()).unwrap_or_default();
+        assert_eq!(outvoted_in(&problem), servers);
+        assert_eq!(describe_outvoted(&BTreeSet::new()), None);
+        assert!(outvoted_in("TSK-1833: its disk is slow").is_empty());
+    }
+}
