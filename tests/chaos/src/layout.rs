@@ -129,6 +129,11 @@ impl Layout {
         }
     }
 
+    #[must_use]
+    pub fn has_three_replicas(&self) -> bool {
+        self.mirror().is_some() && self.services.iter().any(|service| service.servers.len() == 3)
+    }
+
     /// Where the service's data is mounted.
     #[must_use]
     pub fn data_mount(&self) -> Option<&str> {

@@ -186,19 +186,26 @@ fn drive(cluster: &Cluster, plan: &Plan, deadline: Option<Instant>, progress: &d
     reports::record_alerts(cluster, true);
 }
 
-/// Reads the drives of both replicas of a mirror. A block that the clients are writing differs only for a moment.
+/// Reads the drives of all replicas of a mirror. A block that the clients are writing differs only for a moment.
 fn compare_replicas(cluster: &Cluster) {
     let Some(service) = cluster.layout.mirror().and(cluster.layout.services.first()) else { return };
-    let [one, other] = [0, 1].map(|index| &cluster.machine(&service.servers[index]).disks[0].medium);
-    let (began, mut different) = (Instant::now(), one.differences(other));
-    while !different.is_empty() && began.elapsed() < OPERATOR_DELAY {
-        // Lets the writes in flight reach both drives.
-        thread::sleep(POLL_INTERVAL);
-        different = &different & &one.differences(other);
-    }
-    if let Some(first) = different.first() {
-        let error = format!("its replicas differ in {} blocks, from block {first} on", different.len());
-        cluster.history.record(Event::Unreadable { group: service.group.clone(), error });
+    let drive = |server: &String| &cluster.machine(server).disks[0].medium;
+    let Some((first_server, others)) = service.servers.split_first() else { return };
+    for server in others {
+        let (one, other) = (drive(first_server), drive(server));
+        let (began, mut different) = (Instant::now(), one.differences(other));
+        while !different.is_empty() && began.elapsed() < OPERATOR_DELAY {
+            // Lets the writes in flight reach both drives.
+            thread::sleep(POLL_INTERVAL);
+            different = &different & &one.differences(other);
+        }
+        if let Some(first) = different.first() {
+            let count = different.len();
+            let error = format!(
+                "its replicas on {first_server} and {server} differ in {count} blocks, from block {first} on"
+            );
+            cluster.history.record(Event::Unreadable { group: service.group.clone(), error });
+        }
     }
 }
 

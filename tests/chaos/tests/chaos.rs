@@ -47,7 +47,7 @@ fn scenario(name: &str) {
 /// Defines a test for each workload, which calls `$run` with the workload's name.
 macro_rules! for_each_workload {
     ($run:ident) => {
-        for_each_workload!($run: proxy, postgres_mirror, postgres_replication, postgres_subscriber, mariadb, mariadb_spare, mariadb_shared, mariadb_fenced, mariadb_pair, redis, generated);
+        for_each_workload!($run: proxy, postgres_mirror, postgres_replication, postgres_subscriber, mariadb, mariadb_spare, mariadb_three, mariadb_shared, mariadb_fenced, mariadb_pair, redis, generated);
     };
     ($run:ident: $($name:ident),*) => {
         const _: () = assert!(

@@ -19,6 +19,9 @@ pub const ACTIONS: &[Action] = &[
     Action::new("mirror-trim", Operation, trim).at_once().only(has_mirror),
     Action::new("mirror-snapshot", Operation, snapshot).on(&[Role::Standby]).only(has_mirror),
     Action::new("mirror-move", Operation, move_replica).variants(&["kiki", "lala"]).only(has_spare_server),
+    Action::new("mirror-remove-replica", Operation, remove_replica)
+        .variants(&["kiki", "lala", "momo"])
+        .only(|layout, _| layout.has_three_replicas()),
     Action::new("mirror-create", Operation, create).only(has_mirror),
     Action::new("mirror-acknowledge", Operation, acknowledge)
         .variants(&["write", "flush"])
@@ -49,17 +52,37 @@ fn move_replica(step: &Context<'_>) {
     };
     step.on_group(Impact::Moves);
     step.admin(&replace(step.how, spare));
-    // docs/disks/mirror.md: a drive that has grown is too large to be proven blank.
+    confirm_overwrite(step, disk, spare, "*TSK-1868*");
+    step.hold();
+    step.insist(&replace(spare, step.how));
+}
+
+/// docs/disks/mirror.md: a drive that has grown is too large to be proven blank. Waits while the status matches `pending`.
+fn confirm_overwrite(step: &Context<'_>, disk: &str, server: &str, pending: &str) {
     step.admin(&format!(
         "for _ in $(seq 10); do
              case $(tasuki mirror status {disk}) in
-             *TSK-1832*) exec tasuki mirror rebuild {disk} --server {spare} --no-wait ;;
-             *TSK-1868*) sleep 1 ;;
+             *TSK-1832*) exec tasuki mirror rebuild {disk} --server {server} --no-wait ;;
+             {pending}) sleep 1 ;;
              esac
          done"
     ));
+}
+
+/// The server that the variant names leaves the set of three, and joins it again.
+fn remove_replica(step: &Context<'_>) {
+    let layout = &step.cluster.layout;
+    let Some(disk) = layout.mirror() else { return };
+    let request = |servers: Vec<&String>| {
+        // The cluster may have the group's name, so the search begins at the first group.
+        let edit = format!(r#"/^name *= "{}"/,/^servers/s/^servers.*/servers = {servers:?}/"#, step.group);
+        push_through(&format!(r"sed '/^\[\[group]]/,${{{edit}}}'")) + " --yes"
+    };
+    step.on_group(Impact::Moves);
+    step.admin(&request(layout.servers.iter().filter(|server| *server != step.how).collect()));
     step.hold();
-    step.insist(&replace(spare, step.how));
+    step.insist(&request(layout.servers.iter().collect()));
+    confirm_overwrite(step, disk, step.how, "*Disconnected*");
 }
 
 /// The setting stays for the rest of the run. A cluster below feature level 28 refuses it.

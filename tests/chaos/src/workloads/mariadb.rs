@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use tasuki_tests::tutorial::{PAIR_AND_WITNESS, Page, THREE_SERVERS};
 
-use super::{ACKNOWLEDGE_FLUSH, Features, PAIR, Workload, append, form_cluster};
+use super::{ACKNOWLEDGE_FLUSH, Features, PAIR, TRIO, Workload, append, form_cluster};
 use crate::{
     cluster::Cluster,
     layout::{DiskUse, Layout, Part, Protocol, RunLog, Service},
@@ -27,6 +27,16 @@ pub const WORKLOAD: Workload = Workload {
 
 /// With a third server in place of the witness, to which a replica can move.
 pub const WITH_SPARE: Workload = Workload { name: "mariadb-spare", hosts: &THREE_SERVERS, ..WORKLOAD };
+
+/// With a replica on each of three servers.
+pub const WITH_THREE_REPLICAS: Workload = Workload {
+    name: "mariadb-three",
+    describe: |layout, features| {
+        describe(layout, features);
+        layout.services[0].servers = TRIO.map(str::to_owned).into();
+    },
+    ..WITH_SPARE
+};
 
 /// With a shared disk in place of the mirror, and a power switch as its fence.
 pub const ON_SHARED_DISK: Workload = Workload {
@@ -146,6 +156,9 @@ fn install(cluster: &Cluster, features: &Features<'_>) -> Result<(), String> {
             .split("[[group.resource]]")
             .map(|it| if it.contains("mirror_disk") { SHARED_DISK } else { it });
         groups = resources.collect::<Vec<_>>().join("[[group.resource]]");
+    }
+    if cluster.layout.has_three_replicas() {
+        groups = groups.replace(&format!("{PAIR:?}"), &format!("{TRIO:?}"));
     }
     if features.has(SECOND_DISK) {
         groups += ARCHIVE_DISK;

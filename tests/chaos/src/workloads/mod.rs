@@ -21,13 +21,14 @@ use crate::{
     subscriber,
 };
 
-pub static ALL: [Workload; 11] = [
+pub static ALL: [Workload; 12] = [
     proxy::WORKLOAD,
     postgres_mirror::WORKLOAD,
     postgres_replication::WORKLOAD,
     postgres_replication::WITH_SUBSCRIBER,
     mariadb::WORKLOAD,
     mariadb::WITH_SPARE,
+    mariadb::WITH_THREE_REPLICAS,
     mariadb::ON_SHARED_DISK,
     mariadb::FENCED,
     mariadb::FENCED_PAIR,
@@ -87,8 +88,9 @@ impl Features<'_> {
 
 impl Workload {
     pub fn all_features(&self) -> impl Iterator<Item = &'static str> {
-        // The previous release does not report a lost slot.
-        let mixed = self.layout(&[]).publisher.is_none().then_some(MIXED_VERSIONS);
+        // The previous release reports no lost slot, and accepts no third replica.
+        let layout = self.layout(&[]);
+        let mixed = (layout.publisher.is_none() && !layout.has_three_replicas()).then_some(MIXED_VERSIONS);
         self.features.iter().copied().chain(mixed).chain([INLINE_URL, ALERTMANAGER])
     }
 
