@@ -8,7 +8,9 @@ use std::{
 
 use serde_json::Value;
 use tasuki_tests::{
-    hosts::{Cluster, ClusterOptions, NAMES, mirrored::MirroredCluster, raw_disk::RawDisk},
+    hosts::{
+        Cluster, ClusterOptions, NAMES, await_some, await_true, mirrored::MirroredCluster, raw_disk::RawDisk,
+    },
     process::succeeded,
 };
 
@@ -73,4 +75,66 @@ fn r62_a_third_replica_is_added_survives_a_switchover_is_outvoted_and_is_removed
     await_in_sync(0, 2);
     write(0, "again");
     assert!(fs::read(disk.data_area(2)).unwrap().starts_with(b"again"));
+}
+
+/// Writes each block's number into it, from block `$1` on, and appends that number to the file `$2` once it is durable.
+const WRITER: &str = r#"number=$1
+while printf %08d $number | dd of=/dev/tasuki/raw bs=4096 seek=$number conv=sync,fsync,notrunc,nocreat status=none; do
+    echo $number >>$2; number=$((number + 1))
+done"#;
+
+#[test]
+fn r62_five_voters_keep_every_write_when_two_primaries_are_lost_in_turn() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let options =
+        ClusterOptions { servers: 5, ..ClusterOptions::with_detect(Duration::from_secs(3)).unwrap() };
+    let cluster = Cluster::prepare(options).unwrap().form().unwrap();
+    cluster.await_whole().unwrap();
+    cluster.await_newest_level().unwrap();
+    let disk = RawDisk::new(&cluster, "raw", areas.path());
+    (0..3).for_each(|server| File::create(disk.data_area(server)).unwrap().set_len(SIZE).unwrap());
+    cluster.push(0, &(cluster.config() + &disk.section_on(&[0, 1, 2], ""))).unwrap();
+    let ledger = areas.path().join("acknowledged");
+    let acknowledged = || -> Vec<usize> {
+        fs::read_to_string(&ledger).unwrap_or_default().lines().filter_map(|line| line.parse().ok()).collect()
+    };
+
+    let mut survivors = vec![0, 1, 2];
+    loop {
+        // The last server has no replica, and is never lost.
+        let primary = await_some("a primary with the survivors in sync", || {
+            let status = cluster.tasuki(4, &["mirror", "status", "raw", "--json"])?.stdout;
+            let status = serde_json::from_slice::<Value>(&status).unwrap_or_default()[0].take();
+            let are_good =
+                status["good"] == serde_json::json!(Vec::from_iter(survivors.iter().map(|it| NAMES[*it])));
+            let has_device = |server: &usize| status["copies"][*server]["here"]["device"].is_string();
+            Ok(survivors.iter().copied().find(has_device).filter(|_| are_good))
+        })
+        .unwrap();
+        let content = fs::read(disk.data_area(primary)).unwrap();
+        assert!(survivors.iter().all(|server| fs::read(disk.data_area(*server)).unwrap() == content));
+        for number in acknowledged() {
+            assert!(
+                content[number * 4096..].starts_with(format!("{number:08}").as_bytes()),
+                "block {number} is lost"
+            );
+        }
+        if survivors.len() == 1 {
+            break;
+        }
+
+        let (first, written) = ((3 - survivors.len()) * 2000, acknowledged().len());
+        let writer = ["setsid", "-f", "sh", "-c", &format!("exec >/dev/null 2>&1; {WRITER}"), "writer"];
+        let arguments = [first.to_string(), ledger.display().to_string()];
+        succeeded(
+            &cluster.lab().run(primary, &[&writer[..], &[&arguments[0], &arguments[1]]].concat()).unwrap(),
+        )
+        .unwrap();
+        await_true("acknowledged writes", || Ok(acknowledged().len() > written + 30)).unwrap();
+        cluster.power_off(primary).unwrap();
+        survivors.retain(|server| *server != primary);
+    }
 }

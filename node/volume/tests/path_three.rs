@@ -16,7 +16,7 @@ use tasuki_core::{
     ids::{Epoch, Generation, Lineage, ServerName, VolumeName},
     mirror::{Role, geometry::Geometry, state::PeerMode},
 };
-use tasuki_storage::volume::{Management, MemoryArea, Owner};
+use tasuki_storage::volume::{Management, MemoryArea, Owner, Superblock};
 use tasuki_volume::{
     block::{BlockError, VolumeHandle},
     path::{Dialer, Duplex, Options, StreamAcceptor, StreamEnded, Volume, VolumeEvent},
@@ -56,7 +56,12 @@ struct Three {
 }
 
 impl Three {
+    /// With metadata that is bound to its data area (R50), as a node's is.
     async fn new() -> Self {
+        Self::with_superblocks(|superblock| superblock.bind().samples.clear()).await
+    }
+
+    async fn with_superblocks(prepare: fn(&mut Superblock)) -> Self {
         let names = ["kiki", "lala", "mimi"].map(ServerName::from);
         let cables = Cables(
             names.iter().map(|name| (name.clone(), Cable::new())).collect(),
@@ -66,7 +71,7 @@ impl Three {
             let metadata = MemoryArea::new(10 << 20);
             let management =
                 Management::create(Arc::new(metadata.clone()), &owner(name), Geometry::of(SIZE)).unwrap();
-            management.store(|superblock| superblock.bind().samples.clear()).unwrap();
+            management.store(prepare).unwrap();
             server(name, MemoryArea::new(SIZE), metadata, &cables)
         };
         Self { servers: names.iter().map(new_server).collect(), cables }

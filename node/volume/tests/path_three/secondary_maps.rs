@@ -1,10 +1,15 @@
 //! The dirty maps that secondaries keep for each other (R62), and the verification of three replicas.
 
-use tasuki_storage::volume::Area as _;
+use std::sync::Mutex;
+
+use tasuki_storage::volume::{Area as _, memory::Operation};
 use tasuki_volume::path::VerifyReport;
 
 use super::*;
-use crate::{path_bad_blocks::decay, path_common::until};
+use crate::{
+    path_bad_blocks::decay,
+    path_common::{begin_durable, until},
+};
 
 /// The walks write these many extents, which lie in all regions of the volume.
 const PLACES: u64 = 16;
@@ -260,5 +265,37 @@ fn r57_a_diskless_primary_reads_a_bad_block_from_the_other_secondary() {
         three.servers[0].volume.go_diskless(three.name(1)).await.unwrap();
         decay(&three.servers[1].data, 5..6);
         assert!(read(&handle, 5 * EXTENT, 4096).await.unwrap() == block(1));
+    });
+}
+
+/// Records the operations on an area.
+fn record(area: &MemoryArea) -> Arc<Mutex<Vec<Operation>>> {
+    let operations = Arc::new(Mutex::new(Vec::new()));
+    let recorded = operations.clone();
+    area.watch(move |operation| {
+        recorded.lock().unwrap().push(operation);
+        Ok(())
+    });
+    operations
+}
+
+#[test]
+fn a_commit_reaches_both_secondaries_at_once_and_writes_no_metadata_in_a_warm_region() {
+    run(async {
+        // Without a binding, no timer writes samples or counters to the metadata.
+        let three = Three::with_superblocks(|_| ()).await;
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        write(&handle, 0, block(1)).await.unwrap();
+        three.servers[0].volume.quiet().await.unwrap();
+        let metadata = Vec::from_iter(three.servers.iter().map(|server| record(&server.metadata)));
+        for (slow, fast) in [(1, 2), (2, 1)] {
+            three.cable(slow).hold(true);
+            let mut commit = begin_durable(&handle, EXTENT, block(slow as u8)).await;
+            until(|| !three.equal(fast, slow) && three.servers[fast].data.unsynced() == 0).await;
+            assert!(commit.try_recv().is_err(), "it does not wait for {}", three.name(slow));
+            three.cable(slow).hold(false);
+            commit.await.unwrap().unwrap();
+        }
+        assert!(metadata.iter().all(|operations| operations.lock().unwrap().is_empty()), "{metadata:?}");
     });
 }
