@@ -194,7 +194,8 @@ mod replica_sets {
     const THREE: Servers = 0b111;
     const FAULTS: Budget = Budget { writes: 2, faults: 3, switchovers: 0, pushes: 0 };
     const SWITCHOVERS: Budget = Budget { writes: 2, faults: 1, switchovers: 2, pushes: 0 };
-    const CHANGES: Budget = Budget { writes: 1, faults: 1, switchovers: 1, pushes: 2 };
+    const ONE_CHANGE: Budget = Budget { writes: 1, faults: 1, switchovers: 1, pushes: 1 };
+    const TWO_CHANGES: Budget = Budget { writes: 1, faults: 0, switchovers: 0, pushes: 2 };
 
     const UNEQUAL: Option<&str> = Some("replicas in sync are equal");
     const FEWER: Option<&str> = Some("planned work keeps the up-to-date replicas");
@@ -205,7 +206,12 @@ mod replica_sets {
         change(&mut rules);
         let walk =
             walk(&format!("{initial:04b}, {budget:?}"), ReplicaSets { rules, initial, budget }, usize::MAX);
-        assert!(walk.broken.is_some() || walk.never.is_empty(), "never: {:?}", walk.never);
+        let may_change_primary = budget.faults + budget.switchovers > 0;
+        assert!(
+            walk.broken.is_some() || !may_change_primary || walk.never.is_empty(),
+            "never: {:?}",
+            walk.never
+        );
         walk.broken.map(|(property, _)| property)
     }
 
@@ -223,17 +229,20 @@ mod replica_sets {
 
     #[test]
     fn r52_a_change_of_the_set_loses_no_write_and_no_redundancy() {
-        assert_eq!(violation(PAIR, CHANGES, |_| ()), None);
-        let without = |change| violation(THREE, CHANGES, change);
+        assert_eq!(violation(PAIR, TWO_CHANGES, |_| ()), None);
+        assert_eq!(violation(PAIR, Budget { faults: 0, ..ONE_CHANGE }, |_| ()), None);
+        let without = |change| violation(THREE, ONE_CHANGE, change);
         assert_eq!(without(|_| ()), None);
         assert!(without(|rules| rules.compares_newcomers = false).is_some());
-        assert_eq!(without(|rules| rules.refuses_fewer_replicas = false), FEWER);
+        assert_eq!(without(|rules| rules.keeps_replaced_server = false), FEWER);
     }
 
     #[test]
     #[ignore = "minutes and gigabytes: just model"]
     fn further() {
-        let budget = Budget { writes: 2, faults: 2, switchovers: 1, pushes: 2 };
-        assert_eq!([PAIR, THREE].map(|initial| violation(initial, budget, |_| ())), [None; 2]);
+        assert_eq!(violation(THREE, Budget { switchovers: 1, ..FAULTS }, |_| ()), None);
+        assert_eq!(violation(PAIR, ONE_CHANGE, |_| ()), None);
+        assert_eq!(violation(THREE, Budget { faults: 2, ..ONE_CHANGE }, |_| ()), None);
+        assert_eq!(violation(PAIR, Budget { faults: 1, ..TWO_CHANGES }, |_| ()), None);
     }
 }

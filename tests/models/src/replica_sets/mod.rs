@@ -3,7 +3,8 @@
 //!
 //! The volume has one extent, whose content is the number of a write. A client waits until its write is durable. One dirty
 //! bit stands for both the activity log and the dirty map, the registry commits at once, and every server knows the current
-//! set. [`crate::mirror`] checks the log, the delayed commands and the stale primaries that this leaves out.
+//! set. [`crate::mirror`] checks the log, the delayed commands and the stale primaries that this leaves out. A push that
+//! replaces two of three replicas is refused, and would need a fifth server here.
 
 mod step;
 
@@ -32,8 +33,8 @@ pub struct Rules {
     pub confirms_at_close: bool,
     /// R52: a server that joins is compared in full.
     pub compares_newcomers: bool,
-    /// R52: a push is refused if it would leave fewer up-to-date replicas, although one replaced server stays meanwhile.
-    pub refuses_fewer_replicas: bool,
+    /// R52: a replaced server stays until all requested servers are up to date.
+    pub keeps_replaced_server: bool,
 }
 
 impl Rules {
@@ -44,7 +45,7 @@ impl Rules {
         keeps_later_writes: true,
         confirms_at_close: true,
         compares_newcomers: true,
-        refuses_fewer_replicas: true,
+        keeps_replaced_server: true,
     };
 }
 

@@ -270,7 +270,7 @@ impl World {
         require(requested != self.requested && requested & self.good != 0)?;
         spend(&mut self.left.pushes)?;
         let (before, replaced) = (self.members(), self.members() & self.good & !requested);
-        let is_moving = requested & !self.good != 0;
+        let is_moving = requested & !self.good != 0 && rules.keeps_replaced_server;
         self.requested = requested;
         self.retiring = each(replaced & self.primary_bit())
             .chain(each(replaced))
@@ -278,9 +278,6 @@ impl World {
             .filter(|_| is_moving)
             .map_or(0, bit);
         self.promise_replicas(before);
-        let kept = (self.good & self.members()).count_ones();
-        let keeps_enough = kept >= (self.good & before).count_ones().min(requested.count_ones());
-        require(keeps_enough || !rules.refuses_fewer_replicas)?;
         if rules.compares_newcomers {
             self.compare |= requested & !before & !self.good;
         }
