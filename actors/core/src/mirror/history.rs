@@ -43,6 +43,14 @@ impl History {
         self.0.drain(..surplus);
     }
 
+    /// Whether `other` ends so long ago that this history has dropped its last generation. Such histories compare as
+    /// diverged, although `other` may only be behind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_outlived(&self, other: &Self) -> bool {
+        self.0.len() == STEPS_LIMIT && self.0.iter().all(|step| step.generation > other.generation())
+    }
+
     /// Compares two histories. An empty one is that of an unused replica. Only generation numbers are
     /// compared: they come from one registry, and two in-sync replicas may have recorded different servers
     /// for the last.

@@ -294,8 +294,8 @@ impl MirrorsHandle {
         }
     }
 
-    /// Starts an online verification of the replicas that are in sync, of which `peer` must be one. The result appears in the view. It changes nothing, even with
-    /// `_repair`: only an operator knows which replica is right.
+    /// Starts an online verification of the replicas that are in sync, of which `peer` must be one. The result appears in
+    /// the view. It changes nothing, even with `_repair`: only an operator knows which replica is right.
     ///
     /// # Errors
     /// When this server is not the primary.

@@ -255,7 +255,8 @@ impl Volume {
         self.with_peer(peer, |engine, slot| engine.stop_work(slot));
     }
 
-    /// Compares the replicas that are in sync, of which `peer` must be one, while writes continue. With `repair`, it is a [`Self::repair`] from the local one.
+    /// Compares the replicas that are in sync, of which `peer` must be one, while writes continue. With `repair`, it is
+    /// a [`Self::repair`] from the local one.
     pub fn verify(&self, peer: &ServerName, repair: bool) {
         let source = repair.then(|| self.copy.server.clone());
         self.with_peer(peer, move |engine, slot| engine.verify(slot, source));

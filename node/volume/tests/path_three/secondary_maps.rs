@@ -299,3 +299,20 @@ fn a_commit_reaches_both_secondaries_at_once_and_writes_no_metadata_in_a_warm_re
         assert!(metadata.iter().all(|operations| operations.lock().unwrap().is_empty()), "{metadata:?}");
     });
 }
+
+#[test]
+fn a_replica_that_was_away_for_many_generations_follows_a_growth() {
+    run(async {
+        let three = Three::new().await;
+        let _handle = three.promote(0, 1, &[1, 2]).await;
+        let primary = &three.servers[0].volume;
+        three.drop_peer(0, 2).await;
+        for generation in 2..20 {
+            primary.store_step(Generation(generation), three.name(0)).await.unwrap();
+        }
+        three.servers.iter().for_each(|server| server.data.resize(2 * SIZE));
+        assert_eq!(primary.resize().await, Ok(2 * SIZE));
+        three.meet(0, 2, 1).await;
+        assert_eq!(three.servers[2].volume.copy().geometry.size, 2 * SIZE);
+    });
+}

@@ -6,7 +6,7 @@ use crate::{
     mirror::{
         changed_device::ChangedDevice,
         handshake::{CompletedHandshake, HandshakeRefusal, SyncDecision, Welcome, course},
-        history::{History, STEPS_LIMIT},
+        history::History,
         mutant::{self, MirrorMutant},
         wire,
     },
@@ -158,8 +158,7 @@ impl Peer {
 /// Replicas diverge only when an operator forces one or recovers the cluster, and the registry records both.
 fn was_only_away(facts: &Volume, own: &History, welcome: &Welcome) -> bool {
     let theirs = welcome.copy.history.generation();
-    own.0.len() == STEPS_LIMIT
-        && own.0.iter().all(|step| step.generation > theirs)
+    own.has_outlived(&welcome.copy.history)
         && facts.forced.as_ref().is_none_or(|forced| forced.generation <= theirs)
         && !facts.compare.contains(&welcome.server)
         && !facts.good.contains(&welcome.server)

@@ -27,8 +27,8 @@ impl From<DiskError> for EnterError {
 }
 
 impl ReplicaStore {
-    /// Prepares to log writes under `epoch`, as a primary or as a secondary that marks them. Flushes the data before any is read, makes the old activity
-    /// log's regions durable in the dirty maps, and then replaces the log.
+    /// Prepares to log writes under `epoch`, as a primary or as a secondary that marks them. Flushes the data before any is
+    /// read, makes the old activity log's regions durable in the dirty maps, and then replaces the log.
     ///
     /// # Errors
     /// If the disk fails.

@@ -53,7 +53,8 @@ impl ReplicaStore {
         Ok(())
     }
 
-    /// Clears the dirty maps for these secondaries, except for the writes since the checkpoint. Returns `false` if that is void.
+    /// Clears the dirty maps for these secondaries, except for the writes since the checkpoint.
+    /// Returns `false` if the checkpoint is void.
     pub(in crate::path) fn confirm_checkpoint(self: &Arc<Self>, peers: &[ServerName]) -> bool {
         let dirty_extents = || peers.iter().map(|peer| self.differing(peer)).sum::<u64>();
         let before = dirty_extents();

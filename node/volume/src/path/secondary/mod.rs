@@ -330,8 +330,13 @@ impl ReplicaGate {
     /// is refused instead: a handshake must not lose data.
     async fn adopts_size(&self, hello: &Hello) -> bool {
         let own = self.copy.local();
+        let is_not_ahead =
+            matches!(hello.history.compare(&own.history), HistoryRelation::Same | HistoryRelation::Ahead);
+        // Only the primary can tell a long absence from a split brain. Growing loses nothing in either case.
+        let grows_after_absence =
+            hello.geometry.size > own.geometry.size && hello.history.has_outlived(&own.history);
         own.geometry != hello.geometry
-            && matches!(hello.history.compare(&own.history), HistoryRelation::Same | HistoryRelation::Ahead)
+            && (is_not_ahead || grows_after_absence)
             && self.copy.measure().await.is_ok_and(|room| room >= hello.geometry.size)
     }
 
