@@ -68,6 +68,11 @@ pub async fn consequences(
                 changes.entry(resource).or_insert(ResourceChange::Reloads);
             }
         }
+        // The group moves to another server, so none of its resources keeps running.
+        if !new.servers.contains(owner) {
+            of("", ResourceChange::Restarts);
+            changes.retain(|_, change| matches!(change, ResourceChange::Starts | ResourceChange::Stops));
+        }
         for (resource, change) in changes {
             let taken = match (asked.get(&resource), new.resources.get(&resource), agents) {
                 (Some(parameters), Some(config), Some(agents)) => {
