@@ -6,7 +6,7 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, Revision, ServerName, VolumeName},
-    mirror::{DiskState, rebuild::Condition, report::BEFORE_RESYNC, state::ResyncRequest},
+    mirror::{DiskState, LinkState, rebuild::Condition, report::BEFORE_RESYNC, state::ResyncRequest},
     registry::{
         Command, Key, State,
         mirror::{VolumeCommand, volumes_of},
@@ -15,7 +15,8 @@ use tasuki_core::{
 use tokio::time::timeout;
 
 use super::{
-    LocalReplica, coded, endpoint_of, failed, group_of_disk, known_differences, remedies::is_unverified_copy,
+    LocalReplica, PeerStatus, coded, endpoint_of, failed, group_of_disk, known_differences,
+    remedies::is_unverified_copy,
 };
 pub use crate::ports::mirrors::{MirrorRequest, MirrorRequestResult};
 use crate::{App, AppError, Caller, Role, config::Push, error::Exit};
@@ -193,13 +194,16 @@ impl App {
                 let mut copies = chosen(server.as_ref())?;
                 let candidates = copies.len();
                 copies.retain(|copy| full || discard || !good.contains(copy));
-                if full && copies.iter().filter(|copy| good.contains(*copy)).count() > 1 {
+                let own =
+                    mirrors.list().into_iter().find(|own| own.volume == *volume).map(LocalReplica::from);
+                let up_to_date: Vec<_> = copies.iter().filter(|copy| good.contains(*copy)).collect();
+                if full && own.as_ref().is_some_and(|own| resyncs_all_secondaries(&own.peers, &up_to_date)) {
                     return Err(refusal(
                         format!(
                             "a full rebuild of both secondaries would leave {volume} with one usable replica"
                         ),
                         &format!(
-                            "rebuild one after the other: `tasuki mirror rebuild {volume} --full --server SERVER`"
+                            "rebuild one when the other is up to date: `tasuki mirror rebuild {volume} --full --server SERVER`"
                         ),
                     ));
                 }
@@ -215,8 +219,6 @@ impl App {
                         Exit::Refused,
                     ));
                 }
-                let own =
-                    mirrors.list().into_iter().find(|own| own.volume == *volume).map(LocalReplica::from);
                 let catches_up = !copies.is_empty() && copies.iter().all(|copy| !good.contains(copy));
                 if !discard && !catches_up && !known_differences(state, volume, own.as_ref()).is_empty() {
                     return Err(needs_repair(volume));
@@ -348,6 +350,14 @@ impl App {
         }
         Ok(revision)
     }
+}
+
+/// Whether a full rebuild of the `up_to_date` secondaries would make all of several secondaries targets of a resync at once.
+pub(super) fn resyncs_all_secondaries(peers: &[PeerStatus], up_to_date: &[&ServerName]) -> bool {
+    let is_target = |peer: &PeerStatus| {
+        up_to_date.contains(&&peer.server) || [LinkState::SyncSource, LinkState::Paused].contains(&peer.link)
+    };
+    peers.len() > 1 && !up_to_date.is_empty() && peers.iter().all(is_target)
 }
 
 /// The phrase that a force needs, given all replicas of the group on the server that is forced.

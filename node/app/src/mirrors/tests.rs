@@ -152,3 +152,19 @@ fn a_known_difference_makes_both_replicas_yellow() {
     assert_eq!(after_verification(&state, None), yellow);
     assert_eq!(state.differing_volumes().count(), 1);
 }
+
+#[test]
+fn a_full_rebuild_waits_for_the_resync_of_the_other_secondary() {
+    let (lala, mimi) = (ServerName::from("lala"), ServerName::from("mimi"));
+    let is_refused = |link_of_mimi, rebuilt: &[&ServerName]| {
+        requests::resyncs_all_secondaries(
+            &[peer("lala", LinkState::Connected, 0), peer("mimi", link_of_mimi, 0)],
+            rebuilt,
+        )
+    };
+    assert!(is_refused(LinkState::Connected, &[&lala, &mimi]));
+    assert!(is_refused(LinkState::SyncSource, &[&lala]) && is_refused(LinkState::Paused, &[&lala]));
+    // A server that is down may never return, and a pair has always been allowed a full rebuild.
+    assert!(!is_refused(LinkState::Connected, &[&lala]) && !is_refused(LinkState::Disconnected, &[&lala]));
+    assert!(!requests::resyncs_all_secondaries(&[peer("lala", LinkState::Connected, 0)], &[&lala]));
+}
