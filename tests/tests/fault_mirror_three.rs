@@ -65,12 +65,25 @@ fn r62_a_third_replica_is_added_survives_a_switchover_is_outvoted_and_is_removed
     let found = disk.command("verify", &[]).unwrap_err().to_string();
     assert!(found.contains(&format!("The replica on {} differs from the majority", NAMES[2])), "{found}");
     assert!(found.contains(&format!("--repair --from {}", NAMES[0])), "{found}");
-    println!("{}", disk.command("status", &[]).unwrap_or_else(|error| error.to_string()));
+    // The two others agree, so a move between them needs no force, and the new primary knows the outvoted replica.
+    disk.move_to(0).unwrap();
+    let is_marked = |status: &Value| {
+        status["owner"] == NAMES[0]
+            && status["copies"][0]["here"]["device"].is_string()
+            && status["copies"][2]["here"]["problem"] == "TSK-1809: it differs from the majority"
+    };
+    disk.await_status("the outvoted replica after a move", is_marked).unwrap();
+    disk.move_to(1).unwrap();
     disk.command("verify", &["--repair", "--from", NAMES[0]]).unwrap();
     assert!(fs::read(disk.data_area(2)).unwrap() == fs::read(disk.data_area(1)).unwrap());
     await_in_sync(1, 3);
 
     // The primary leaves the set.
+    let file = areas.path().join("without-primary.toml");
+    fs::write(&file, cluster.config() + &disk.section_on(&[0, 2], "")).unwrap();
+    let dry_run = cluster.tasuki(0, &["config", "push", "--dry-run", &file.to_string_lossy()]).unwrap();
+    let effects = succeeded(&dry_run).unwrap();
+    assert!(effects.contains("restarts") && !effects.contains("keeps running"), "{effects}");
     request(&[0, 2]);
     await_in_sync(0, 2);
     write(0, "again");

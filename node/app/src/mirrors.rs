@@ -16,6 +16,7 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::{GroupConfig, MirrorDiskConfig, ResourceKind},
     ids::{Epoch, Generation, GroupName, ResourceName, ServerName, VolumeName},
+    internal::replica_sets::{IS_OUTVOTED, outvoted_replicas},
     mirror::{Colour, DiskState, LinkState, Role as CopyRole, verification::bounded},
     registry::{Level, State},
 };
@@ -184,8 +185,13 @@ fn merged_status(
     };
     let primary = group.servers.iter().filter_map(own).find(|copy| copy.role == CopyRole::Primary);
     let different = known_differences(state, &name, primary.as_ref());
+    let outvoted = outvoted_replicas(state, &name);
     let copies = group.servers.iter().map(|server| {
         let mut here = own(server);
+        if let Some(copy) = here.as_mut().filter(|copy| outvoted.contains(server) && copy.problem.is_empty())
+        {
+            IS_OUTVOTED.clone_into(&mut copy.problem);
+        }
         let is_retiring = state.retiring_replica(&group_name) == Some(server);
         if let Some(copy) = here.as_mut().filter(|copy| is_retiring && copy.problem.is_empty()) {
             "TSK-1868: it is dropped once its successor is up to date".clone_into(&mut copy.problem);

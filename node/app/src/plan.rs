@@ -15,6 +15,7 @@ use tasuki_core::{
         logical_slots::lost_by_move,
         non_critical::{MemberPolicy, policies_of},
         rehearsal::Readiness,
+        replica_sets::are_in_majority,
     },
     placement::{
         forecast::{
@@ -327,6 +328,9 @@ fn describe_differences(state: &State, interruptions: &[Interruption]) -> Vec<St
         let group = &volume.group;
         let moves = interruptions.iter().find(|one| one.group == *group && one.from != one.to)?;
         let to = moves.to.as_ref()?;
+        if moves.from.as_ref().is_some_and(|from| are_in_majority(state, disk, [from, to])) {
+            return None;
+        }
         Some(say!(
             "the replicas of {disk} differ, so {group} may read corrupt data on {to} (TSK-1911)",
             disk,

@@ -4,7 +4,7 @@ use tasuki_app::{
     mirrors::{CopyStatus, VerifyResult, VolumeStatus},
     wording::say,
 };
-use tasuki_core::{ids::ServerName, internal::replica_sets::outvoted_in};
+use tasuki_core::{ids::ServerName, internal::replica_sets::IS_OUTVOTED};
 
 /// Summarises the result of a verification.
 #[must_use]
@@ -46,10 +46,11 @@ pub fn amount(ranges: &[(u64, u64)]) -> String {
     }
 }
 
-/// The replicas that differed from the majority in the primary's last verification.
+/// The replicas that differ from the majority, unless they have another problem.
 #[must_use]
 pub fn outvoted_replicas(volume: &VolumeStatus) -> Vec<ServerName> {
-    volume.copies.iter().flat_map(|copy| &copy.here).flat_map(|here| outvoted_in(&here.problem)).collect()
+    let is_outvoted = |copy: &&CopyStatus| copy.here.as_ref().is_some_and(|here| here.problem == IS_OUTVOTED);
+    volume.copies.iter().filter(is_outvoted).map(|copy| copy.server.clone()).collect()
 }
 
 /// The remedy for replicas that differ, with the complete command for each choice.
@@ -63,9 +64,14 @@ pub fn repair_advice(volume: &VolumeStatus) -> String {
         && let Some(right) =
             volume.copies.iter().find(|copy| copy.server != *wrong && volume.good.contains(&copy.server))
     {
+        let restart = if volume.owner.as_ref() == Some(wrong) {
+            format!(", and restart {}, which may have cached the corrupt data", volume.group)
+        } else {
+            String::new()
+        };
         return format!(
             "The replica on {wrong} differs from the majority, so it is probably wrong. But a resync may have copied a corrupt \
-             block to two replicas, so check the files that `tasuki mirror differences {name}` lists. Then repair it with {}",
+             block to two replicas, so check the files that `tasuki mirror differences {name}` lists. Then repair it with {}{restart}",
             command(right)
         );
     }

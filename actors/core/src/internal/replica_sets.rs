@@ -3,16 +3,20 @@
 
 use std::collections::BTreeSet;
 
+use super::added_state::Entry;
 use crate::{
     ids::{ServerName, VolumeName},
-    registry::State,
+    registry::{Command, Level, State},
 };
 
 /// The most replicas that an operator can request. The metadata has room for one more, which a move needs.
 pub const MAX_REPLICAS: usize = 3;
 
-/// Begins the problem of a primary whose last verification has outvoted a replica.
-const OUTVOTED: &str = "TSK-1809: differing from the majority: ";
+/// The problem of an outvoted replica in the status.
+pub const IS_OUTVOTED: &str = "TSK-1809: it differs from the majority";
+
+/// For each volume, the replicas that verifications have outvoted.
+const OUTVOTED: Entry<BTreeSet<ServerName>> = Entry::new("@outvoted:", Level::THREE_REPLICAS);
 
 /// A volume that a push would leave with too few up-to-date replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,21 +61,33 @@ pub fn outvoted<T: PartialEq>(checksums: &[T]) -> Vec<usize> {
     (0..checksums.len()).filter(|at| checksums[*at] != *majority).collect()
 }
 
-/// The primary's problem, which carries the outvoted replicas to the other servers.
-pub(crate) fn describe_outvoted(servers: &BTreeSet<ServerName>) -> Option<String> {
-    let names: Vec<&str> = servers.iter().map(ServerName::as_str).collect();
-    (!names.is_empty()).then(|| format!("{OUTVOTED}{}", names.join(", ")))
+/// The replicas that differ from the majority. Empty unless the volume has known differences.
+#[must_use]
+pub fn outvoted_replicas(state: &State, volume: &VolumeName) -> BTreeSet<ServerName> {
+    let differs = state.volumes.get(volume).is_some_and(|item| !item.value.differences().is_empty());
+    differs.then(|| OUTVOTED.of(volume).get(state, None)).flatten().unwrap_or_default()
 }
 
-/// The outvoted replicas that a primary's problem names. Empty for any other problem.
+/// The command that stores the replicas that a verification has outvoted. An incomplete verification adds to the earlier
+/// ones, unless it has found differences without a majority: then any two replicas may differ.
 #[must_use]
-pub fn outvoted_in(problem: &str) -> Vec<ServerName> {
-    problem
-        .strip_prefix(OUTVOTED)
-        .into_iter()
-        .flat_map(|names| names.split(", "))
-        .map(ServerName::new)
-        .collect()
+pub fn record_outvoted(
+    state: &State,
+    volume: &VolumeName,
+    mut outvoted: BTreeSet<ServerName>,
+    is_complete: bool,
+) -> Option<Command> {
+    if !is_complete && !outvoted.is_empty() {
+        outvoted.append(&mut outvoted_replicas(state, volume));
+    }
+    OUTVOTED.of(volume).update(state, None, Some(&outvoted).filter(|it| !it.is_empty()))
+}
+
+/// Whether two replicas of a volume with known differences both belong to the majority, and so agree with each other.
+#[must_use]
+pub fn are_in_majority(state: &State, volume: &VolumeName, servers: [&ServerName; 2]) -> bool {
+    let outvoted = outvoted_replicas(state, volume);
+    !outvoted.is_empty() && !servers.iter().any(|server| outvoted.contains(*server))
 }
 
 #[cfg(test)]
@@ -84,14 +100,5 @@ mod tests {
         for checksums in [&[1, 1, 1][..], &[1, 2], &[1, 2, 3], &[1, 1, 2, 2]] {
             assert!(outvoted(checksums).is_empty(), "{checksums:?}");
         }
-    }
-
-    #[test]
-    fn the_outvoted_replicas_are_read_back_from_the_problem() {
-        let servers = ["lala", "mimi"].map(ServerName::from);
-        let problem = describe_outvoted(&servers.clone().into()).unwrap_or_default();
-        assert_eq!(outvoted_in(&problem), servers);
-        assert_eq!(describe_outvoted(&BTreeSet::new()), None);
-        assert!(outvoted_in("TSK-1833: its disk is slow").is_empty());
     }
 }

@@ -116,15 +116,12 @@ impl ReplicaReport {
         self.needed_size.map(|size| format!("TSK-1826: its data area is too small: it needs {size} bytes"))
     }
 
-    /// The refusal, the degradation, what a resync waits for, or else the replicas that the majority contradicts.
+    /// The refusal, the degradation, or else what a resync waits for.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
         let names: Vec<&str> = self.waits_for.iter().map(VolumeName::as_str).collect();
         let waits = || format!("TSK-1834: its resync waits for {}, of the same group", names.join(", "));
-        let problem = self.refusal().or_else(|| self.degradation());
-        problem
-            .or_else(|| (!names.is_empty()).then(waits))
-            .or_else(|| crate::internal::replica_sets::describe_outvoted(&self.outvoted))
+        self.refusal().or_else(|| self.degradation()).or_else(|| (!names.is_empty()).then(waits))
     }
 }
 

@@ -8,7 +8,10 @@ use std::{
 use tasuki_core::{
     config::ClusterConfig,
     ids::*,
-    internal::placement::{Plan, Timers, waits_of},
+    internal::{
+        placement::{Plan, Timers, waits_of},
+        replica_sets::record_outvoted,
+    },
     leaving::quorum::set_quorum_ends_with,
     placement::{
         dependency::waits_for,
@@ -221,6 +224,10 @@ impl World {
                 let (server, epoch) = self.opened(volume);
                 let different = if result == "differs" { vec![(0, 4096)] } else { Vec::new() };
                 self.volume(volume, VolumeCommand::Verified { server, epoch, different, complete: true });
+            }
+            ["outvote", volume, server] => {
+                let outvoted = BTreeSet::from([server.into()]);
+                self.operator(record_outvoted(&self.state, &volume.into(), outvoted, true).unwrap());
             }
             ["close", volume] => {
                 let (server, epoch) = self.opened(volume);

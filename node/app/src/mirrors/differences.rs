@@ -4,7 +4,7 @@
 use tasuki_core::{
     config::MirrorDiskConfig,
     ids::{ServerName, VolumeName},
-    internal::replica_sets::outvoted_in,
+    internal::replica_sets::outvoted_replicas,
     mirror::bad_blocks::BLOCK_SIZE,
     registry::State,
 };
@@ -65,16 +65,17 @@ impl App {
         mirrors.refresh_lacks(volume).await;
         let lacks = mirrors.lacks(volume).map_err(failed)?;
         let facts = state.volumes.get(volume).map(|item| &item.value);
-        // Two secondaries in sync mark their latest writes for each other, although both have them (R62).
-        let is_in_sync = |server: &ServerName| {
+        // A secondary marks its latest writes for the other secondary, although one in sync has them too (R62).
+        let is_mere_mark = |peer: &ServerName| {
             facts.is_some_and(|it| {
-                state.is_open(it) && it.owner.as_ref() != Some(server) && it.good.contains(server)
+                let is_secondary = |server: &ServerName| it.owner.as_ref() != Some(server);
+                state.is_open(it) && is_secondary(&me) && is_secondary(peer) && it.good.contains(peer)
             })
         };
-        let lacks = lacks.into_iter().filter(|(peer, _)| !(is_in_sync(&me) && is_in_sync(peer)));
+        let lacks = lacks.into_iter().filter(|(peer, _)| !is_mere_mark(peer));
         let mut parts: Vec<_> = lacks.map(|(peer, ranges)| (peer, ranges, false)).collect();
         // One server lists what verifications have found: the primary, or else the first good replica.
-        let outvoted = own.as_ref().map(|own| outvoted_in(&own.problem)).unwrap_or_default();
+        let outvoted = outvoted_replicas(state, volume);
         if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me)
             && let Some(peer) = outvoted.iter().chain(&group.servers).find(|server| **server != me)
         {

@@ -1,7 +1,6 @@
 //! Renders the status of mirrored disks.
 
 use tasuki_app::mirrors::{CopyStatus, ProgressView, ReplicaIo, VolumeStatus, remedy};
-use tasuki_core::internal::replica_sets::outvoted_in;
 use tasuki_core::mirror::{Colour, DiskState, LinkState, Role};
 use tasuki_render::internal::time_zone::time_text;
 use tasuki_render::mirror::{amount, outvoted_replicas, repair_advice};
@@ -75,10 +74,7 @@ fn row(volume: &VolumeStatus, copy: &CopyStatus) -> Vec<Cell> {
     };
     let outvoted = outvoted_replicas(volume);
     let note = match &copy.here {
-        Some(here) if !here.problem.is_empty() && outvoted_in(&here.problem).is_empty() => {
-            here.problem.clone()
-        }
-        Some(_) if outvoted.contains(&copy.server) => "differs from the majority".to_owned(),
+        Some(here) if !here.problem.is_empty() => here.problem.clone(),
         Some(_) if volume.different.is_empty() || !outvoted.is_empty() => String::new(),
         Some(_) if volume.copies.len() > 2 => "may differ from the other replicas".to_owned(),
         Some(_) => "differs from the other replica".to_owned(),

@@ -6,7 +6,7 @@ use super::{Account, Finding, Lane, Outcome, Part, Subject, schedule::outdated_b
 use crate::{
     config::GroupConfig,
     ids::{GroupName, ResourceName, ServerName},
-    internal::{added_state::Entry, non_critical::is_non_critical},
+    internal::{added_state::Entry, non_critical::is_non_critical, replica_sets::outvoted_replicas},
     registry::{Level, State},
     time::WallTime,
     wording::{Worded, Wording, display_stable, sentence},
@@ -70,6 +70,7 @@ impl<'a> Readiness<'a> {
         }
         this.add_differing_accounts(&accounts, &owners);
         this.add_owners_without_replica();
+        this.add_outvoted_replicas();
         this
     }
 
@@ -152,6 +153,20 @@ impl<'a> Readiness<'a> {
                      the other"
                 );
                 self.add(owner, Finding::failed(Subject::Resource(disk.as_str().into()), Part::Disk, text));
+            }
+        }
+    }
+
+    /// A replica that differs from the majority is probably corrupt, so a failover prefers another.
+    fn add_outvoted_replicas(&mut self) {
+        let state = self.state;
+        for (disk, _) in state.differing_volumes() {
+            let outvoted = outvoted_replicas(state, disk);
+            for server in state.servers.keys().filter(|it| outvoted.contains(*it) && is_up(state, it)) {
+                let text = format!(
+                    "its replica differs from the majority; `tasuki mirror status {disk}` says how to repair it"
+                );
+                self.add(server, Finding::failed(Subject::Resource(disk.as_str().into()), Part::Disk, text));
             }
         }
     }

@@ -15,7 +15,9 @@ use super::{
 use crate::{
     config::{GroupConfig, instances::resource_of},
     ids::{GroupName, ServerName},
-    internal::{logical_slots, non_critical::unstoppable_members, rehearsal::Readiness},
+    internal::{
+        logical_slots, non_critical::unstoppable_members, rehearsal::Readiness, replica_sets::are_in_majority,
+    },
     placement::{board::Board, constraint::Rejection},
     registry::{Command, Refusal, State, postgresql::Database},
 };
@@ -249,10 +251,12 @@ impl<'a> Trial<'a> {
             let (from, to) = (volume.opened_by.as_ref()?, self.end.online.get(&volume.group)?);
             let could_stay =
                 volume.good.contains(from) && state.presence(from).is_some_and(|presence| presence.up);
-            (from != to && could_stay).then(|| Hazard::ReplicasDiffer {
-                group: volume.group.clone(),
-                server: to.clone(),
-                volume: name.clone(),
+            (from != to && could_stay && !are_in_majority(state, name, [from, to])).then(|| {
+                Hazard::ReplicasDiffer {
+                    group: volume.group.clone(),
+                    server: to.clone(),
+                    volume: name.clone(),
+                }
             })
         })
     }

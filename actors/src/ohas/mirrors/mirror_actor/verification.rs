@@ -1,10 +1,10 @@
 //! Starts scheduled verifications, and records the result of every one in the registry.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tasuki_core::{
-    ids::{Epoch, VolumeName},
-    internal::replica_sets::may_hide_differences,
+    ids::{Epoch, ServerName, VolumeName},
+    internal::replica_sets::{may_hide_differences, record_outvoted},
     mirror::{
         LinkState,
         state::PeerMode,
@@ -79,8 +79,9 @@ impl State {
         self.volume_slot.inner().verification_active = ended;
         let (context, volume_slot) = (self.context.clone(), self.volume_slot.clone());
         let (volume, epoch) = (self.volume.clone(), self.epoch);
+        let outvoted = volume_slot.path().and_then(|path| path.report()).unwrap_or_default().outvoted;
         task::spawn(async move {
-            record(&context, volume, epoch, &report).await;
+            record(&context, volume, epoch, &report, outvoted).await;
             let mut inner = volume_slot.inner();
             if inner.verification_active == ended {
                 inner.verified = Some(report);
@@ -89,18 +90,31 @@ impl State {
     }
 }
 
-async fn record(context: &Arc<Context>, volume: VolumeName, epoch: Epoch, report: &VerifyReport) {
+async fn record(
+    context: &Arc<Context>,
+    volume: VolumeName,
+    epoch: Epoch,
+    report: &VerifyReport,
+    outvoted: BTreeSet<ServerName>,
+) {
     let complete = report.problem.is_none() && !may_hide_differences(&context.state(), &volume);
     let different = if report.repaired { Vec::new() } else { bounded(&report.different) };
     if context.state().level() < Level::INTEGRITY || !complete && different.is_empty() {
         return;
     }
-    let (server, key) = (context.me().clone(), Key::Volume(volume.clone()));
-    let command = VolumeCommand::Verified { server: server.clone(), epoch, different, complete };
-    let command = Command::Volume { volume: volume.clone(), command };
+    let command = VolumeCommand::Verified { server: context.me().clone(), epoch, different, complete };
+    // First the outvoted replicas, so that no failover sees the differences without them.
+    let outvoted = record_outvoted(&context.state(), &volume, outvoted, complete);
+    for command in outvoted.into_iter().chain([Command::Volume { volume: volume.clone(), command }]) {
+        propose_result(context, &volume, command).await;
+    }
+}
+
+async fn propose_result(context: &Arc<Context>, volume: &VolumeName, command: Command) {
+    let key = Key::Volume(volume.clone());
     for attempt in 1..=MAX_PROPOSALS {
         let read = vec![(key.clone(), context.state().revision_of(&key))];
-        match propose(context, Author::Server(server.clone()), command.clone(), None, read).await {
+        match propose(context, Author::Server(context.me().clone()), command.clone(), None, read).await {
             Ok(_) => return,
             Err(error) if attempt == MAX_PROPOSALS => {
                 tracing::warn!(%volume, %error, "cannot record a verification")

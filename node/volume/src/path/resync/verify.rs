@@ -95,11 +95,7 @@ impl Engine {
         }
         let servers = iter::once(&self.copy.server).chain(peers.iter().map(|peer| &peer.server));
         let outvoted = servers.enumerate().filter(|(at, _)| !are_equal && outvoted.contains(at));
-        let mut outvoted: BTreeSet<_> = outvoted.map(|(_, server)| server.clone()).collect();
-        if report.problem.is_some() {
-            outvoted.append(&mut self.shared.activity().outvoted);
-        }
-        self.shared.activity().outvoted = outvoted;
+        self.shared.activity().outvoted = outvoted.map(|(_, server)| server.clone()).collect();
         self.set_progress(slot, None, None);
         self.shared.tell(VolumeEvent::Verified(report));
     }
