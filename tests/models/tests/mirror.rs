@@ -202,10 +202,19 @@ mod replica_sets {
 
     /// The property that is violated after `change` has disabled a rule.
     fn violation(initial: Servers, budget: Budget, change: fn(&mut Rules)) -> Option<&'static str> {
+        violation_with_minimum(1, initial, budget, change)
+    }
+
+    fn violation_with_minimum(
+        min_replicas: u32,
+        initial: Servers,
+        budget: Budget,
+        change: fn(&mut Rules),
+    ) -> Option<&'static str> {
         let mut rules = Rules::ALL;
         change(&mut rules);
-        let walk =
-            walk(&format!("{initial:04b}, {budget:?}"), ReplicaSets { rules, initial, budget }, usize::MAX);
+        let model = ReplicaSets { rules, initial, budget, min_replicas };
+        let walk = walk(&format!("{initial:04b}, at least {min_replicas}, {budget:?}"), model, usize::MAX);
         let may_change_primary = budget.faults + budget.switchovers > 0;
         assert!(
             walk.broken.is_some() || !may_change_primary || walk.never.is_empty(),
@@ -238,8 +247,21 @@ mod replica_sets {
     }
 
     #[test]
+    fn r63_an_acknowledged_write_is_on_the_minimum_of_drives() {
+        let too_few = Some("min_replicas drives have the acknowledged writes");
+        for (initial, budget) in [(PAIR, FAULTS), (THREE, Budget { faults: 2, ..FAULTS })] {
+            let without = |change| violation_with_minimum(2, initial, budget, change);
+            assert_eq!(without(|_| ()), None);
+            assert_eq!(without(|rules| rules.holds_below_minimum = false), too_few);
+            assert_eq!(without(|rules| rules.counts_only_replicas_in_sync = false), too_few);
+        }
+    }
+
+    #[test]
     #[ignore = "minutes and gigabytes: just model"]
     fn further() {
+        assert_eq!(violation_with_minimum(2, THREE, FAULTS, |_| ()), None);
+        assert_eq!(violation_with_minimum(2, THREE, ONE_CHANGE, |_| ()), None);
         assert_eq!(violation(THREE, Budget { switchovers: 1, ..FAULTS }, |_| ()), None);
         assert_eq!(violation(PAIR, ONE_CHANGE, |_| ()), None);
         assert_eq!(violation(THREE, Budget { faults: 2, ..ONE_CHANGE }, |_| ()), None);

@@ -1,5 +1,5 @@
 //! A volume with up to four replicas, whose set an operator changes, under crashes, lost streams and changes of the primary
-//! (R52, R62).
+//! (R52, R62, R63).
 //!
 //! The volume has one extent, whose content is the number of a write. A client waits until its write is durable. One dirty
 //! bit stands for both the activity log and the dirty map, the registry commits at once, and every server knows the current
@@ -35,6 +35,10 @@ pub struct Rules {
     pub compares_newcomers: bool,
     /// R52: a replaced server stays until all requested servers are up to date.
     pub keeps_replaced_server: bool,
+    /// R63: a completed write is acknowledged only while `min_replicas` replicas are in sync.
+    pub holds_below_minimum: bool,
+    /// R63: the target of a resync does not count towards that minimum.
+    pub counts_only_replicas_in_sync: bool,
 }
 
 impl Rules {
@@ -46,6 +50,8 @@ impl Rules {
         confirms_at_close: true,
         compares_newcomers: true,
         keeps_replaced_server: true,
+        holds_below_minimum: true,
+        counts_only_replicas_in_sync: true,
     };
 }
 
@@ -97,6 +103,8 @@ pub struct World {
     last_write: u8,
     /// The replicas that the last write has not reached yet. `None` once it is acknowledged or abandoned.
     in_flight: Option<Servers>,
+    /// The last write has completed and no longer locks the extent, but its client still waits (R63).
+    is_held: bool,
     acknowledged: u8,
     /// What clients could read since the last write began.
     readable: Option<u8>,
@@ -112,6 +120,7 @@ pub struct ReplicaSets {
     pub rules: Rules,
     pub initial: Servers,
     pub budget: Budget,
+    pub min_replicas: u32,
 }
 
 fn bit(server: usize) -> Servers {
@@ -184,6 +193,7 @@ impl Model for ReplicaSets {
             primary: Some(0),
             last_write: 0,
             in_flight: None,
+            is_held: false,
             acknowledged: 0,
             readable: Some(0),
             has_read_changed: false,
@@ -198,7 +208,7 @@ impl Model for ReplicaSets {
 
     fn next_state(&self, before: &World, step: Step) -> Option<World> {
         let mut world = *before;
-        world.perform(step, self.rules)?;
+        world.perform(step, self.rules, self.min_replicas)?;
         world.read();
         Some(world).filter(|world| world != before)
     }
@@ -209,6 +219,14 @@ impl Model for ReplicaSets {
                 world.good != 0
                     && each(world.good).all(|server| world.replicas[server].durable >= world.acknowledged)
             }),
+            Property::always(
+                "min_replicas drives have the acknowledged writes",
+                |model: &Self, world: &World| {
+                    let has_writes = |server: &usize| world.replicas[*server].durable >= world.acknowledged;
+                    (0..SERVERS).filter(has_writes).map(bit).sum::<Servers>().count_ones()
+                        >= model.min_replicas
+                },
+            ),
             Property::always("replicas in sync are equal", |_, world: &World| {
                 world.in_sync_replicas_are_equal()
             }),

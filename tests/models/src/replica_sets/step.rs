@@ -8,6 +8,8 @@ pub enum Step {
     /// The write reaches the cache of a replica's drive.
     Arrive(usize),
     Flush(usize),
+    /// The write is durable wherever it was sent. With `min_replicas = 1`, that acknowledges it.
+    Complete,
     Acknowledge,
     /// The primary clears its dirty bits for the replicas that have flushed everything.
     Settle,
@@ -49,7 +51,7 @@ impl Step {
         let pairs =
             (0..SERVERS).flat_map(|secondary| (0..SERVERS).map(move |peer| Confirm { secondary, peer }));
         let sets = (0..bit(SERVERS)).filter(|set| (2..=3).contains(&set.count_ones()));
-        [Write, Acknowledge, Settle, Close]
+        [Write, Complete, Acknowledge, Settle, Close]
             .into_iter()
             .chain(on_one_server.into_iter().flat_map(|step| (0..SERVERS).map(step)))
             .chain(pairs)
@@ -67,16 +69,20 @@ fn spend(left: &mut u8) -> Option<()> {
 }
 
 impl World {
-    pub(super) fn perform(&mut self, step: Step, rules: Rules) -> Option<()> {
+    pub(super) fn perform(&mut self, step: Step, rules: Rules, min_replicas: u32) -> Option<()> {
         match step {
             Step::Write => self.write()?,
             Step::Arrive(server) => self.arrive(server, rules)?,
             Step::Flush(server) => self.flush(server),
-            Step::Acknowledge => {
+            Step::Complete => {
                 require(self.serving().is_some() && self.in_flight == Some(0))?;
                 require(each(self.good).all(|server| self.is_flushed(server)))?;
-                (self.acknowledged, self.in_flight) = (self.last_write, None);
+                (self.is_held, self.in_flight) = (true, None);
+                if min_replicas == 1 {
+                    self.acknowledge(rules, min_replicas)?;
+                }
             }
+            Step::Acknowledge => self.acknowledge(rules, min_replicas)?,
             Step::Settle => self.settle()?,
             Step::Checkpoint(secondary) => self.checkpoint(secondary)?,
             Step::Confirm { secondary, peer } => self.confirm(secondary, peer, rules)?,
@@ -119,12 +125,22 @@ impl World {
     }
 
     fn write(&mut self) -> Option<()> {
-        let primary = self.serving().filter(|_| self.in_flight.is_none())?;
+        let primary = self.serving().filter(|_| self.in_flight.is_none() && !self.is_held)?;
         spend(&mut self.left.writes)?;
         self.replicas[primary].dirty = self.members() & !bit(primary);
         self.last_write += 1;
         self.in_flight = Some(bit(primary) | self.with_session(|session| session != Session::None));
         self.readable = None;
+        Some(())
+    }
+
+    fn acknowledge(&mut self, rules: Rules, min_replicas: u32) -> Option<()> {
+        let is_counted = |session| {
+            session == Session::InSync || session != Session::None && !rules.counts_only_replicas_in_sync
+        };
+        let counted = self.primary_bit() | self.with_session(is_counted);
+        require(self.is_held && (counted.count_ones() >= min_replicas || !rules.holds_below_minimum))?;
+        (self.acknowledged, self.is_held) = (self.last_write, false);
         Some(())
     }
 
@@ -226,7 +242,7 @@ impl World {
 
     fn end_term(&mut self) {
         (0..SERVERS).for_each(|server| self.end_session(server));
-        (self.primary, self.in_flight) = (None, None);
+        (self.primary, self.in_flight, self.is_held) = (None, None, false);
     }
 
     fn lose_power(&mut self, server: usize) -> Option<()> {
