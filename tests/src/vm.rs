@@ -3,6 +3,7 @@
 
 mod live;
 mod pair;
+mod switch;
 mod watch;
 
 use std::{
@@ -18,6 +19,7 @@ use nix::fcntl::{Flock, FlockArg};
 
 pub use self::{
     live::{RunningVm, VmImage},
+    switch::Switch,
     watch::{VmExit, VmRecording},
 };
 

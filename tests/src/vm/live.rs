@@ -11,7 +11,7 @@ use std::{
 
 use tempfile::TempDir;
 
-use super::{Kit, Machine, watch::LIMIT};
+use super::{Kit, Machine, Switch, watch::LIMIT};
 
 /// A machine that can be booted repeatedly on the same disks.
 #[derive(Debug)]
@@ -48,11 +48,24 @@ impl Console {
 impl Kit {
     /// Packs one of two linked machines, whose sockets are in `plugs`. Its file `me` contains its number.
     pub fn packed(&self, machine: &Machine, number: usize, plugs: &Path) -> Result<VmImage, String> {
+        self.packed_with_card(machine, number, super::pair::link_args(plugs, number))
+    }
+
+    /// The same for a machine on a switch.
+    pub fn packed_on(&self, machine: &Machine, number: usize, switch: &Switch) -> Result<VmImage, String> {
+        self.packed_with_card(machine, number, switch.card_args(number))
+    }
+
+    fn packed_with_card(
+        &self,
+        machine: &Machine,
+        number: usize,
+        more: Vec<String>,
+    ) -> Result<VmImage, String> {
         let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let mut machine = machine.clone();
         machine.files.push(("me".to_owned(), format!("{number}\n")));
         let first = self.pack(&machine, dir.path())?;
-        let more = super::pair::link_args(plugs, number);
         Ok(VmImage { kit: self.clone(), _dir: dir, first, disks: machine.disks, more })
     }
 }

@@ -9,13 +9,18 @@ use std::{
 
 use super::{
     Kit, Machine, VmRecording,
+    switch::plug_path,
     watch::{LIMIT, watch},
 };
 
 /// QEMU's arguments for one end of the link, whose sockets are in `plugs`.
 pub(super) fn link_args(plugs: &Path, number: usize) -> Vec<String> {
-    let plug = |number: usize| plugs.join(format!("plug-{number}")).display().to_string();
-    let (mine, other) = (plug(number), plug(1 - number));
+    card_args(&plug_path(plugs, number), &plug_path(plugs, 1 - number), number)
+}
+
+/// QEMU's arguments for a network card that receives on the socket `mine`, and sends to `other`.
+pub(super) fn card_args(mine: &Path, other: &Path, number: usize) -> Vec<String> {
+    let (mine, other) = (mine.display(), other.display());
     let netdev = format!("dgram,id=n,local.type=unix,local.path={mine},remote.type=unix,remote.path={other}");
     let card = format!("virtio-net-pci,netdev=n,mac=52:54:00:00:00:0{number}");
     vec!["-netdev".to_owned(), netdev, "-device".to_owned(), card]

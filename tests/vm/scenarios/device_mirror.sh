@@ -13,7 +13,7 @@ await() { # file, text
   until grep -q "$2" "$1" 2> /dev/null; do kill -0 $server && kill -0 $peer || break; usleep 10000; done
 }
 answers() { # the other copy
-  pair server /tmp/meta2 /tmp/data2 lala kiki 127.0.0.1:29052 0 33554432 < /dev/null > /tmp/peer 2>&1 &
+  pair server /tmp/meta2 /tmp/data2 lala 0 33554432 kiki=127.0.0.1:29052 < /dev/null > /tmp/peer 2>&1 &
   peer=$!
 }
 serve() { # epoch: opens the volume and serves the device; orders come through descriptor 3

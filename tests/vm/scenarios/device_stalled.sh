@@ -9,7 +9,7 @@ chmod +x /bin/modprobe
 for copy in 1 2; do
   pair sizes | { read -r meta data; truncate -s "$meta" /tmp/meta$copy; truncate -s "$data" /tmp/data$copy; }
 done
-pair server /tmp/meta2 /tmp/data2 lala kiki 127.0.0.1:29052 0 33554432 < /dev/null > /dev/null &
+pair server /tmp/meta2 /tmp/data2 lala 0 33554432 kiki=127.0.0.1:29052 < /dev/null > /dev/null &
 peer=$!
 mkfifo /tmp/orders
 pair device ublk-without-recovery /tmp/meta1 /tmp/data1 1 < /tmp/orders > /tmp/said &

@@ -1,14 +1,14 @@
-//! Runs one replica, whose peer is on another machine, over TCP. Commands come on standard input. Their
+//! Runs one replica, whose peers are on other machines, over TCP. Commands come on standard input. Their
 //! sender acts as the registry, and learns from the console which replica is up to date.
 //!
 //! ```text
-//!  open EPOCH FROM SEED both          writes from number FROM, once the peer has connected
-//!  open EPOCH FROM SEED alone UPTO    the peer is outdated; first checks that all writes up to UPTO are here
-//!  stop                               ends the writes; both replicas are then in sync and flushed
+//!  open EPOCH FROM SEED both          writes from number FROM, once the peers have connected
+//!  open EPOCH FROM SEED alone UPTO    the peers are outdated; first checks that all writes up to UPTO are here
+//!  stop                               ends the writes; all replicas are then in sync and flushed
 //! ```
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Write as _},
     net::SocketAddr,
     path::Path,
@@ -47,12 +47,14 @@ pub const PORT: u16 = 29051;
 /// Writes that may have started after the last known one.
 const AHEAD: u64 = 4096;
 
-/// A replica's paths, its server and its peer.
+/// The other servers with a replica, and their addresses.
+pub type Peers = BTreeMap<ServerName, SocketAddr>;
+
+/// A replica's paths and its server.
 pub struct ReplicaPaths<'a> {
     pub meta: &'a Path,
     pub data: &'a Path,
     pub server: &'a str,
-    pub peer: &'a str,
 }
 
 fn print_line(what: &str) {
@@ -72,6 +74,7 @@ pub fn options(timeout_secs: u64, rate: u64) -> Options {
 /// Opens the replica, and accepts connections from primaries.
 pub async fn begin(
     here: &ReplicaPaths<'_>,
+    peers: &Peers,
     options: Options,
     port: u16,
 ) -> (Arc<Volume>, mpsc::UnboundedReceiver<VolumeEvent>) {
@@ -80,7 +83,7 @@ pub async fn begin(
         Err(AreaError::Blank(_)) => Management::create(meta, &owner(here.server), geometry()),
         opened => opened,
     };
-    let peers = BTreeSet::from([ServerName::from(here.peer)]);
+    let peers = peers.keys().cloned().collect();
     let data = Arc::new(FileArea::data(here.data, None).unwrap());
     let (volume, events) =
         Volume::open(data, management.unwrap(), &peers, options, Arc::new(TcpDialer)).unwrap();
@@ -96,10 +99,10 @@ pub async fn begin(
     (volume, events)
 }
 
-pub fn run(here: &ReplicaPaths<'_>, at: SocketAddr, options: Options) {
+pub fn run(here: &ReplicaPaths<'_>, peers: Peers, options: Options) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let (volume, events) = begin(here, options, PORT).await;
+        let (volume, events) = begin(here, &peers, options, PORT).await;
         let (tx, mut commands) = mpsc::unbounded_channel();
         thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| tx.send(line)));
         print_line("MARK up");
@@ -113,16 +116,7 @@ pub fn run(here: &ReplicaPaths<'_>, at: SocketAddr, options: Options) {
             ["alone", upto] => Some(number(upto)),
             _ => None,
         };
-        let driver = Driver {
-            me: here.server.into(),
-            peer: here.peer.into(),
-            at,
-            epoch,
-            generation: epoch * GENERATIONS,
-            volume: volume.clone(),
-            good: watch::channel(false).0,
-            again: false,
-        };
+        let driver = Driver::new(here.server, peers, epoch, &volume);
         let handle = volume.door();
         let good = driver.good.subscribe();
         driver.open(events, if upto.is_some() { Peer::Out } else { Peer::Blank }).await;
@@ -146,7 +140,7 @@ pub fn run(here: &ReplicaPaths<'_>, at: SocketAddr, options: Options) {
     });
 }
 
-/// The peer's state when a volume is opened.
+/// The peers' state when a volume is opened.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Peer {
     /// Never written, like this replica.
@@ -159,49 +153,46 @@ pub enum Peer {
 
 /// Makes a primary's decisions, in place of the cluster.
 pub struct Driver {
-    pub me: ServerName,
-    pub peer: ServerName,
-    pub at: SocketAddr,
-    pub epoch: u64,
-    pub generation: u64,
-    pub volume: Arc<Volume>,
-    /// The peer's replica is up to date.
+    me: ServerName,
+    peers: Peers,
+    epoch: Epoch,
+    generation: u64,
+    volume: Arc<Volume>,
+    up_to_date: BTreeSet<ServerName>,
+    /// All peers are up to date.
     pub good: watch::Sender<bool>,
-    /// Reconnect when the stream has ended.
-    pub again: bool,
+    /// The peers that were too slow. They are connected again when their streams have ended.
+    slow: BTreeSet<ServerName>,
 }
 
 impl Driver {
+    pub fn new(me: &str, peers: Peers, epoch: u64, volume: &Arc<Volume>) -> Self {
+        Self {
+            me: me.into(),
+            peers,
+            epoch: Epoch(epoch),
+            generation: epoch * GENERATIONS,
+            volume: volume.clone(),
+            up_to_date: BTreeSet::new(),
+            good: watch::channel(false).0,
+            slow: BTreeSet::new(),
+        }
+    }
+
     /// Opens the volume, then handles its events in a background task.
-    pub async fn open(mut self, mut events: mpsc::UnboundedReceiver<VolumeEvent>, peer: Peer) {
-        let epoch = Epoch(self.epoch);
-        self.volume.store_epoch(epoch).await.unwrap();
+    pub async fn open(mut self, mut events: mpsc::UnboundedReceiver<VolumeEvent>, state: Peer) {
+        self.volume.store_epoch(self.epoch).await.unwrap();
         self.volume.store_step(Generation(self.generation), &self.me).await.unwrap();
-        if peer != Peer::Out {
-            self.volume.connect(&self.peer, &[self.at], epoch);
-            loop {
-                match events.recv().await.unwrap() {
-                    met @ VolumeEvent::PeerMet { .. } if peer == Peer::Good => {
-                        // It is outdated until the resync is complete.
-                        self.on(met).await;
-                        break;
-                    }
-                    VolumeEvent::PeerMet { welcome, differing } => {
-                        assert_eq!((differing, welcome.differing), (0, 0), "both are blank");
-                        assert!(self.volume.set_peer(&self.peer, PeerMode::Required).await);
-                        self.good.send_replace(true);
-                        break;
-                    }
-                    // The connection is retried.
-                    VolumeEvent::PeerLost { .. } => {}
-                    other => print_line(&format!("{other:?}")),
-                }
+        if state != Peer::Out {
+            self.peers.keys().for_each(|peer| self.connect(peer));
+            for _ in 0..self.peers.len() {
+                self.meet_next_peer(&mut events, state).await;
             }
         }
-        self.volume.become_primary(epoch).await.unwrap();
+        self.volume.become_primary(self.epoch).await.unwrap();
         print_line("MARK open");
-        if peer == Peer::Out {
-            self.volume.connect(&self.peer, &[self.at], epoch);
+        if state == Peer::Out {
+            self.peers.keys().for_each(|peer| self.connect(peer));
         }
         tokio::spawn(async move {
             while let Some(event) = events.recv().await {
@@ -210,32 +201,59 @@ impl Driver {
         });
     }
 
+    async fn meet_next_peer(&mut self, events: &mut mpsc::UnboundedReceiver<VolumeEvent>, state: Peer) {
+        loop {
+            match events.recv().await.unwrap() {
+                // It is outdated until the resync is complete.
+                met @ VolumeEvent::PeerMet { .. } if state == Peer::Good => return self.on(met).await,
+                VolumeEvent::PeerMet { welcome, differing } => {
+                    assert_eq!((differing, welcome.differing), (0, 0), "both are blank");
+                    return assert!(self.require(welcome.server).await);
+                }
+                // The connection is retried.
+                VolumeEvent::PeerLost { .. } => {}
+                other => print_line(&format!("{other:?}")),
+            }
+        }
+    }
+
+    fn connect(&self, peer: &ServerName) {
+        self.volume.connect(peer, &[self.peers[peer]], self.epoch);
+    }
+
+    /// Returns whether the peer is in sync.
+    async fn require(&mut self, peer: ServerName) -> bool {
+        let is_in_sync = self.volume.set_peer(&peer, PeerMode::Required).await;
+        self.up_to_date.extend(is_in_sync.then_some(peer));
+        self.good.send_replace(self.up_to_date.len() == self.peers.len());
+        is_in_sync
+    }
+
     async fn on(&mut self, event: VolumeEvent) {
         match event {
-            VolumeEvent::PeerMet { .. } => {
+            VolumeEvent::PeerMet { welcome, .. } => {
                 print_line("MARK resync");
-                self.volume.set_peer(&self.peer, PeerMode::Syncing).await;
-                self.volume.start_resync(&self.peer, false, false);
+                self.volume.set_peer(&welcome.server, PeerMode::Syncing).await;
+                self.volume.start_resync(&welcome.server, false, false);
             }
-            VolumeEvent::PeerSlow { .. } => {
-                self.again = true;
-                self.volume.disconnect(&self.peer);
+            VolumeEvent::PeerSlow { peer } => {
+                self.volume.disconnect(&peer);
+                self.slow.insert(peer);
             }
-            VolumeEvent::PeerLost { why, .. } => {
-                if self.good.send_replace(false) {
+            VolumeEvent::PeerLost { peer, why } => {
+                if self.up_to_date.remove(&peer) {
+                    self.good.send_replace(false);
                     print_line(&format!("MARK out: {why}"));
                     self.generation += 1;
                     self.volume.store_step(Generation(self.generation), &self.me).await.unwrap();
                 }
-                self.volume.set_peer(&self.peer, PeerMode::Absent).await;
-                if std::mem::take(&mut self.again) {
-                    self.volume.connect(&self.peer, &[self.at], Epoch(self.epoch));
+                self.volume.set_peer(&peer, PeerMode::Absent).await;
+                if self.slow.remove(&peer) {
+                    self.connect(&peer);
                 }
             }
-            VolumeEvent::Synced { .. } => {
-                let in_step = self.volume.set_peer(&self.peer, PeerMode::Required).await;
-                if in_step {
-                    self.good.send_replace(true);
+            VolumeEvent::Synced { peer } => {
+                if self.require(peer).await {
                     print_line("MARK back");
                 }
             }
@@ -269,7 +287,7 @@ async fn load(
             flush(handle).await;
             print_line(&format!("MARK flushed {}", next - 1));
             // The target was marked inconsistent before anything was copied.
-            let progress = volume.view().peers.first().and_then(|peer| peer.progress);
+            let progress = volume.view().peers.iter().find_map(|peer| peer.progress);
             if let Some(it) = progress.filter(|it| it.done > 0 && it.done < it.total) {
                 print_line(&format!("MARK amid {} of {}", it.done, it.total));
             }

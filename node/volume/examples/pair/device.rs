@@ -5,12 +5,9 @@ use std::{io, net::SocketAddr, path::Path, thread};
 
 use tasuki_core::config::DeviceBackend;
 use tasuki_volume::device::{Device, DeviceSpec};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
-use crate::{
-    apart::{Driver, PORT, Peer, ReplicaPaths, begin, options},
-    write::GENERATIONS,
-};
+use crate::apart::{Driver, PORT, Peer, Peers, ReplicaPaths, begin, options};
 
 pub fn run(backend_name: &str, (meta, data): (&Path, &Path), epoch: u64) {
     let backend = match backend_name {
@@ -20,18 +17,10 @@ pub fn run(backend_name: &str, (meta, data): (&Path, &Path), epoch: u64) {
     };
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let here = ReplicaPaths { meta, data, server: "kiki", peer: "lala" };
-        let (volume, events) = begin(&here, options(0, 32 << 20), PORT + 1).await;
-        let driver = Driver {
-            me: "kiki".into(),
-            peer: "lala".into(),
-            at: SocketAddr::from(([127, 0, 0, 1], PORT)),
-            epoch,
-            generation: epoch * GENERATIONS,
-            volume: volume.clone(),
-            good: watch::channel(false).0,
-            again: false,
-        };
+        let here = ReplicaPaths { meta, data, server: "kiki" };
+        let peers = Peers::from([("lala".into(), SocketAddr::from(([127, 0, 0, 1], PORT)))]);
+        let (volume, events) = begin(&here, &peers, options(0, 32 << 20), PORT + 1).await;
+        let driver = Driver::new("kiki", peers, epoch, &volume);
         let mut good = driver.good.subscribe();
         driver.open(events, if epoch == 1 { Peer::Blank } else { Peer::Good }).await;
         let spec = DeviceSpec {

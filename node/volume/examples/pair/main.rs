@@ -1,4 +1,4 @@
-//! Power-loss tests of two replicas of one volume, either in one process or on two machines. `tests/vm` runs
+//! Power-loss tests of one volume, with two replicas in one process, or one on each of two or three machines. `tests/vm` runs
 //! it in virtual machines, and its checks outside them.
 //!
 //! ```text
@@ -10,13 +10,13 @@
 //!  pair table                         prints the five areas of the disk, for dmsetup
 //!
 //!  pair sizes                         prints the sizes of a management area and a data area
-//!  pair server META DATA ME PEER ADDRESS TIMEOUT RATE
+//!  pair server META DATA ME TIMEOUT RATE PEER=ADDRESS…
 //!                                     runs one replica, with commands on standard input (`apart.rs`), a peer
 //!                                     timeout in seconds, and a resync rate in bytes per second
 //!  pair device BACKEND META DATA EPOCH
 //!                                     serves the volume through ublk or nbd, with a peer (`device.rs`)
-//!  pair compare SEED META1 DATA1 META2 DATA2 FIRST LAST …
-//!                                     checks that both replicas are consistent and equal, and have these writes
+//!  pair compare SEED OTHER META1 DATA1 META2 DATA2 FIRST LAST …
+//!                                     checks that the replicas of kiki and OTHER are consistent and equal, and have these writes
 //!  pair state META ME                 prints a replica's state
 //! ```
 #![allow(clippy::unwrap_used)]
@@ -61,21 +61,19 @@ fn main() {
         ["replay", log, seed] => check::replay(Path::new(log), number(seed)),
         ["table"] => load::table(),
         ["sizes"] => println!("{} {}", load::places()[0].size, load::VOLUME),
-        ["server", meta, data, server, peer, at, timeout_secs, rate] => {
-            let here = ReplicaPaths { meta: Path::new(meta), data: Path::new(data), server, peer };
-            apart::run(&here, at.parse().unwrap(), apart::options(number(timeout_secs), number(rate)));
+        ["server", meta, data, server, timeout_secs, rate, peers @ ..] => {
+            let here = ReplicaPaths { meta: Path::new(meta), data: Path::new(data), server };
+            let peers = peers.iter().map(|peer| peer.split_once('=').unwrap());
+            let peers = peers.map(|(name, address)| (name.into(), address.parse().unwrap())).collect();
+            apart::run(&here, peers, apart::options(number(timeout_secs), number(rate)));
         }
         ["device", backend, meta, data, epoch] => {
             device::run(backend, (Path::new(meta), Path::new(data)), number(epoch));
         }
-        ["compare", seed, meta1, data1, meta2, data2, spans @ ..] => {
-            let copy = |meta, data, server| ReplicaPaths {
-                meta: Path::new(meta),
-                data: Path::new(data),
-                server,
-                peer: "",
-            };
-            let copies = [copy(*meta1, *data1, "kiki"), copy(*meta2, *data2, "lala")];
+        ["compare", seed, other, meta1, data1, meta2, data2, spans @ ..] => {
+            let copy =
+                |meta, data, server| ReplicaPaths { meta: Path::new(meta), data: Path::new(data), server };
+            let copies = [copy(*meta1, *data1, "kiki"), copy(*meta2, *data2, *other)];
             let spans: Vec<(u64, u64)> =
                 spans.chunks(2).map(|span| (number(span[0]), number(span[1]))).collect();
             match apart::compare(number(seed), [&copies[0], &copies[1]], &spans) {
