@@ -20,7 +20,7 @@ use std::{
 use tasuki_tests::{
     failure::LOST_WRITES,
     hosts::{
-        GROUP, NAMES,
+        GROUP, NAMES, await_true,
         mirrored::{DISK, MirroredCluster},
         pgbench::{Bench, succeeded},
         postgres::{PostgresService, await_ready},
@@ -145,6 +145,37 @@ fn every_commit_that_was_seen_survives_the_loss_of_the_active_server() {
     );
     amcheck(&bench, &postgres);
     both_copies(&stage, &postgres.bin);
+}
+
+#[test]
+fn every_commit_survives_the_loss_of_two_of_three_replicas() {
+    if let Some(why) = PostgresService::impossible() {
+        println!("skipped, because {why}");
+        return;
+    }
+    let postgres = PostgresService::install().unwrap();
+    let command = |mount: &Path| Ok(postgres.command(mount));
+    let stage = done(MirroredCluster::form_with_three_replicas(Duration::from_secs(3), 256, command));
+    done(stage.cluster.await_whole());
+    let (lab, address) = (stage.cluster.lab(), stage.cluster.address().to_string());
+    let bench = done(await_ready(&stage, || Bench::start(lab.clone(), &address, postgres.directory(), 1)));
+    for replicas in [3, 2] {
+        // The last server has no replica, and is never lost.
+        let are_up_to_date =
+            || Ok(stage.disk_on(4).is_ok_and(|disk| disk["good"].as_array().map(Vec::len) == Some(replicas)));
+        done(stage.told(await_true("the survivors up to date", are_up_to_date)));
+        done(stage.told(bench.wait_for(SOME, LIMIT)));
+        let lost = done(stage.active());
+        stage.cluster.power_off(lost).unwrap();
+        let outage = done(stage.told(bench.wait_for(SOME, LIMIT)));
+        let found = done(await_ready(&stage, || bench.look()));
+        println!(
+            "{} was lost: {outage:?} without a commit, {} acknowledged",
+            NAMES[lost], found.acknowledged
+        );
+        assert!(found.missing.is_empty() && found.balanced, "{LOST_WRITES}: {:?}", found.missing);
+        is_clean(postgres.logs().unwrap().last().unwrap());
+    }
 }
 
 /// Follows the backup and the restore of `docs/disks/mirror-snapshots.md`.

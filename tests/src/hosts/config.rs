@@ -69,7 +69,7 @@ network = "public"
 
     /// A group with its home server's floating IP address and a service; both resource names end in `suffix`.
     fn group_section(&self, name: &str, suffix: &str, home: usize, failback: &str) -> String {
-        let servers: Vec<String> = (0..self.make.servers)
+        let servers: Vec<String> = (0..self.make.servers.min(self.make.group_size))
             .map(|n| format!("\"{}\"", NAMES[(home + n) % self.make.servers]))
             .collect();
         let address = floating(home);

@@ -18,6 +18,8 @@ pub struct ClusterOptions {
     pub program: PathBuf,
     /// At most the number of [`NAMES`](super::NAMES).
     pub servers: usize,
+    /// The most servers in a group's list.
+    pub group_size: usize,
     pub groups: Groups,
     /// Extra keys for `[cluster]`, one per line.
     pub cluster: String,
@@ -73,7 +75,20 @@ impl ClusterOptions {
         let (cluster, group) = (String::new(), String::new());
         let (program, service, nice, hold) = (program()?, None, nice_of_the_unit()?, None);
         let (automatic, least) = (false, LEAST);
-        Ok(Self { detect, automatic, least, program, servers, groups, cluster, group, service, nice, hold })
+        Ok(Self {
+            detect,
+            automatic,
+            least,
+            program,
+            servers,
+            group_size: usize::MAX,
+            groups,
+            cluster,
+            group,
+            service,
+            nice,
+            hold,
+        })
     }
 
     /// For tests that are not about timing.

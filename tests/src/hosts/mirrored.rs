@@ -67,20 +67,40 @@ impl MirroredCluster {
         prepare: impl FnOnce(&Path) -> io::Result<()>,
         service: impl FnOnce(&Path) -> io::Result<String>,
     ) -> io::Result<Self> {
+        (make.servers, make.cluster) = (2, Witness::section("register"));
+        Self::form_as(make, mebibytes, keys, prepare, service)
+    }
+
+    /// Five voting servers, of which the first three have a replica. The methods that ask a server for the status know
+    /// only the first two.
+    pub fn form_with_three_replicas(
+        detect: Duration,
+        mebibytes: u32,
+        service: impl FnOnce(&Path) -> io::Result<String>,
+    ) -> io::Result<Self> {
+        let make = ClusterOptions { servers: 5, group_size: 3, ..ClusterOptions::with_detect(detect)? };
+        Self::form_as(make, mebibytes, "", |_| Ok(()), service)
+    }
+
+    fn form_as(
+        mut make: ClusterOptions,
+        mebibytes: u32,
+        keys: &str,
+        prepare: impl FnOnce(&Path) -> io::Result<()>,
+        service: impl FnOnce(&Path) -> io::Result<String>,
+    ) -> io::Result<Self> {
         let areas = tempfile::Builder::new().prefix("tasuki-areas-").tempdir()?;
         // Services run as their own users.
         fs::set_permissions(areas.path(), fs::Permissions::from_mode(0o755))?;
         let area_path = |server: &str, what: &str| areas.path().join(server).join(what).display().to_string();
         let mut own = Vec::new();
-        for server in &NAMES[..2] {
+        for server in &NAMES[..make.servers.min(make.group_size)] {
             fs::create_dir_all(areas.path().join(server))?;
             let (data, metadata) = (area_path(server, "data"), area_path(server, "meta"));
             own.push(format!("{server} = {{ data = \"{data}\", metadata = \"{metadata}\" }}"));
         }
         prepare(areas.path())?;
         let mount = areas.path().join("mnt");
-        make.servers = 2;
-        make.cluster = Witness::section("register");
         make.group = format!(
             r#"
 [[group.resource]]
