@@ -88,7 +88,7 @@ fn verify(stage: &MirroredCluster, active: usize, other: usize) {
     area.write_all_at(&[0x5a; 8192], CORRUPTION_OFFSET).unwrap();
     area.sync_all().unwrap();
     let (ok, text) = mirror(&["verify", DISK]);
-    assert!(!ok && text.contains("8.0 KiB differ, in 1 ranges"), "{text}");
+    assert!(!ok && text.contains("8.0 KiB differ, in 1 range"), "{text}");
     let (ok, text) = mirror(&["verify", DISK, "--repair", "--from", NAMES[active]]);
     assert!(ok && text.contains("8.0 KiB"), "{text}");
     println!("verify --repair: {text}");

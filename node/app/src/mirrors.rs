@@ -194,7 +194,8 @@ fn merged_status(
         }
         let is_retiring = state.retiring_replica(&group_name) == Some(server);
         if let Some(copy) = here.as_mut().filter(|copy| is_retiring && copy.problem.is_empty()) {
-            "TSK-1868: it is dropped once its successor is up to date".clone_into(&mut copy.problem);
+            "TSK-1868: it is dropped once the replicas that stay are up to date"
+                .clone_into(&mut copy.problem);
         }
         let silent = match of(server) {
             Some(Err(why)) => why.clone(),

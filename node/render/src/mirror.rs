@@ -17,6 +17,9 @@ pub fn verdict(verified: &VerifyResult) -> String {
     let differs: u64 = verified.different.iter().map(|(_, length)| length).sum();
     let mut text = match differs {
         0 => say!("{compared}: no difference", compared),
+        _ if verified.different.len() == 1 => {
+            say!("{compared}: {size} differ, in 1 range", compared, size = bytes(differs))
+        }
         _ => say!(
             "{compared}: {size} differ, in {count} ranges",
             compared,
