@@ -63,9 +63,12 @@ pub fn repair_advice(volume: &VolumeStatus) -> String {
     let command =
         |copy: &CopyStatus| format!("`tasuki mirror verify {name} --repair --from {}`", copy.server);
     let outvoted = outvoted_replicas(volume);
+    // A replica that is silent, or that has another problem, may be outvoted too.
+    let is_in_majority = |copy: &&CopyStatus| {
+        volume.good.contains(&copy.server) && copy.here.as_ref().is_some_and(|here| here.problem.is_empty())
+    };
     if let [wrong] = &outvoted[..]
-        && let Some(right) =
-            volume.copies.iter().find(|copy| copy.server != *wrong && volume.good.contains(&copy.server))
+        && let Some(right) = volume.copies.iter().find(is_in_majority)
     {
         let restart = if volume.owner.as_ref() == Some(wrong) {
             format!(", and restart {}, which may have cached the corrupt data", volume.group)

@@ -61,15 +61,45 @@ pub fn outvoted<T: PartialEq>(checksums: &[T]) -> Vec<usize> {
     (0..checksums.len()).filter(|at| checksums[*at] != *majority).collect()
 }
 
+/// The replicas that a verification blames, by their positions.
+#[derive(Clone, Debug, Default)]
+pub struct Votes {
+    outvoted: BTreeSet<usize>,
+    /// Any two replicas may differ then, so none is blamed.
+    has_block_without_majority: bool,
+}
+
+impl Votes {
+    /// Counts a block in which the replicas differ.
+    pub fn add_block<T: PartialEq>(&mut self, checksums: &[T]) {
+        let outvoted = outvoted(checksums);
+        self.has_block_without_majority |= outvoted.is_empty();
+        self.outvoted.extend(outvoted);
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        self.has_block_without_majority |= other.has_block_without_majority;
+        self.outvoted.extend(other.outvoted);
+    }
+
+    #[must_use]
+    pub fn is_outvoted(&self, position: usize) -> bool {
+        !self.has_block_without_majority && self.outvoted.contains(&position)
+    }
+}
+
 /// The replicas that differ from the majority. Empty unless the volume has known differences.
 #[must_use]
 pub fn outvoted_replicas(state: &State, volume: &VolumeName) -> BTreeSet<ServerName> {
-    let differs = state.volumes.get(volume).is_some_and(|item| !item.value.differences().is_empty());
-    differs.then(|| OUTVOTED.of(volume).get(state, None)).flatten().unwrap_or_default()
+    has_differences(state, volume).then(|| OUTVOTED.of(volume).get(state, None)).flatten().unwrap_or_default()
+}
+
+fn has_differences(state: &State, volume: &VolumeName) -> bool {
+    state.volumes.get(volume).is_some_and(|item| !item.value.differences().is_empty())
 }
 
 /// The command that stores the replicas that a verification has outvoted. An incomplete verification adds to the earlier
-/// ones, unless it has found differences without a majority: then any two replicas may differ.
+/// ones, unless it or an earlier one has found differences without a majority: then any two replicas may differ.
 #[must_use]
 pub fn record_outvoted(
     state: &State,
@@ -78,7 +108,11 @@ pub fn record_outvoted(
     is_complete: bool,
 ) -> Option<Command> {
     if !is_complete && !outvoted.is_empty() {
-        outvoted.append(&mut outvoted_replicas(state, volume));
+        let mut earlier = outvoted_replicas(state, volume);
+        if earlier.is_empty() && has_differences(state, volume) {
+            outvoted.clear();
+        }
+        outvoted.append(&mut earlier);
     }
     OUTVOTED.of(volume).update(state, None, Some(&outvoted).filter(|it| !it.is_empty()))
 }
@@ -100,5 +134,15 @@ mod tests {
         for checksums in [&[1, 1, 1][..], &[1, 2], &[1, 2, 3], &[1, 1, 2, 2]] {
             assert!(outvoted(checksums).is_empty(), "{checksums:?}");
         }
+    }
+
+    #[test]
+    fn one_block_without_a_majority_leaves_every_replica_in_doubt() {
+        let (mut votes, mut later) = (Votes::default(), Votes::default());
+        votes.add_block(&[1, 1, 2]);
+        assert_eq!([0, 1, 2].map(|position| votes.is_outvoted(position)), [false, false, true]);
+        later.add_block(&[1, 2, 3]);
+        votes.merge(later);
+        assert!(!votes.is_outvoted(2));
     }
 }

@@ -382,6 +382,25 @@ fn r62_a_set_that_has_become_a_pair_does_not_rely_on_the_maps_of_a_former_second
 }
 
 #[test]
+fn an_incomplete_verification_never_clears_a_replica() {
+    use crate::internal::replica_sets::{outvoted_replicas, record_outvoted};
+    let outvoted_after = |results: [(&[&str], bool); 2]| {
+        let mut fixture = Fixture::with_three_replicas();
+        for (outvoted, complete) in results {
+            if let Some(command) = record_outvoted(&fixture.state, &data(), set(outvoted), complete) {
+                fixture.ok(command);
+            }
+            let (server, epoch, different) = ("kiki".into(), Epoch(1), vec![(0, 4096)]);
+            fixture.volume(VolumeCommand::Verified { server, epoch, different, complete }).unwrap();
+        }
+        outvoted_replicas(&fixture.state, &data())
+    };
+    assert_eq!(outvoted_after([(&["lala"], true), (&["momo"], true)]), set(&["momo"]));
+    assert_eq!(outvoted_after([(&["lala"], true), (&["momo"], false)]), set(&["lala", "momo"]));
+    assert_eq!(outvoted_after([(&[], true), (&["momo"], false)]), set(&[]), "a block had no majority");
+}
+
+#[test]
 fn r52_only_a_push_that_replaces_two_of_three_replicas_loses_redundancy() {
     let before = Fixture::with_three_replicas();
     let dropped = |before: &Fixture, servers: &[&str]| {
