@@ -336,13 +336,7 @@ impl Mirror {
         let lacks_maps = self.rules.peers.len() > 1 && welcome.wire < wire::SECONDARY_MAPS;
         let compare =
             (facts.compare.contains(name) || lacks_maps) && !mutant::is_active(MirrorMutant::NotCompared);
-        let decision =
-            match course(&CompletedHandshake { own, differing: *differing, good, compare, welcome }) {
-                SyncDecision::Diverged if was_only_away(facts, &own.history, welcome) => {
-                    SyncDecision::Resync { full: compare }
-                }
-                decision => decision,
-            };
+        let decision = course(&CompletedHandshake { own, differing: *differing, good, compare, welcome });
         let discard = peer.rebuild.is_some_and(|rebuild| rebuild.discard);
         let all = peer.rebuild.is_some_and(|rebuild| rebuild.full);
         peer.stream = match decision {
@@ -350,6 +344,10 @@ impl Mirror {
             SyncDecision::InStep => Stream::InStep,
             SyncDecision::Resync { full } => Stream::Behind { full: full || all, save: false },
             SyncDecision::Diverged if discard => Stream::Behind { full: compare || all, save: true },
+            // The registry may have been restored, so only an empty dirty map proves that the peer has no data of its own.
+            SyncDecision::Diverged if was_only_away(facts, &own.history, welcome) => {
+                Stream::Behind { full: compare || all, save: welcome.differing > 0 }
+            }
             SyncDecision::PeerIsNewer if discard => Stream::Behind { full: true, save: true },
             SyncDecision::Diverged | SyncDecision::PeerIsNewer => {
                 if good && let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
