@@ -151,3 +151,59 @@ fn r62_five_voters_keep_every_write_when_two_primaries_are_lost_in_turn() {
         survivors.retain(|server| *server != primary);
     }
 }
+
+#[test]
+fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alone() {
+    if let Some(why) = MirroredCluster::impossible() {
+        return println!("skipped, because {why}");
+    }
+    let areas = tempfile::tempdir().unwrap();
+    let cluster = Cluster::prepare(ClusterOptions::with_detect(Duration::from_secs(3)).unwrap()).unwrap();
+    let cluster = cluster.form().unwrap();
+    cluster.await_whole().unwrap();
+    cluster.await_newest_level().unwrap();
+    let disk = RawDisk::new(&cluster, "raw", areas.path());
+    let create_area = |server| File::create(disk.data_area(server)).unwrap().set_len(SIZE).unwrap();
+    let await_waiting_start = || {
+        let waits = |status: &Value| {
+            status["copies"][0]["here"]["problem"].as_str().is_some_and(|it| it.contains("the start waits"))
+        };
+        disk.await_status("a start that waits", waits).unwrap()["epoch"].clone()
+    };
+    let await_online = || {
+        await_true("the group online", || {
+            let status = succeeded(&cluster.tasuki(0, &["group", "status", "raw-group"])?)?;
+            Ok(status.contains("Online") && !status.contains("Pending"))
+        })
+        .unwrap();
+    };
+    let write = |text: &str| {
+        let write = format!("printf {text} | timeout 30 dd of=/dev/tasuki/raw conv=fsync,notrunc,nocreat");
+        succeeded(&cluster.lab().run(0, &["sh", "-ec", &write]).unwrap())
+    };
+
+    // The secondary has no drive yet, for longer than `start_timeout`.
+    create_area(0);
+    disk.push("min_replicas = 2\npeer_timeout = \"2s\"\nstart_timeout = \"3s\"").unwrap();
+    let epoch = await_waiting_start();
+    std::thread::sleep(Duration::from_secs(4));
+    assert_eq!(await_waiting_start(), epoch, "the start has failed, and was repeated");
+    create_area(1);
+    await_online();
+    write("both").unwrap();
+
+    let rebuild = disk.command("rebuild", &["--full"]).unwrap_err().to_string();
+    assert!(rebuild.contains("TSK-1873"), "{rebuild}");
+    let stop =
+        succeeded(&cluster.tasuki(0, &["server", "shutdown", NAMES[1]]).unwrap()).unwrap_err().to_string();
+    assert!(stop.contains("raw-group"), "{stop}");
+
+    cluster.power_off(1).unwrap();
+    let alone = write("alone").unwrap_err().to_string();
+    assert!(alone.contains("Input/output error"), "{alone}");
+    await_waiting_start();
+    cluster.power_on(1).unwrap();
+    await_online();
+    write("again").unwrap();
+    assert!((0..2).all(|server| fs::read(disk.data_area(server)).unwrap().starts_with(b"again")));
+}

@@ -139,6 +139,8 @@ pub trait VolumePath: Send + Sync + 'static {
     /// Sets the servers with the other replicas, and the group whose volumes stay at one moment (R51). It has an effect
     /// only where there is a [`Self::report`].
     fn set_topology(&self, _peers: &BTreeSet<ServerName>, _group: &GroupName) {}
+    /// Sets the replicas that a write needs (R63). It has an effect only if the [`Self::report`] says so.
+    fn set_min_replicas(&self, _replicas: usize) {}
     /// `None` for the data path of an earlier version.
     fn report(&self) -> Option<ReplicaReport> {
         None

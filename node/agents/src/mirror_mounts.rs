@@ -45,6 +45,8 @@ use super::{
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// The mirror process waits 5 s before it cuts off a device that the kernel holds, whatever is left of `stop_timeout`.
 const MIN_DEMOTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a promotion is asked whether it waits for replicas.
+const REPLICAS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The operations that this agent needs from the mirrors.
 #[async_trait]
@@ -66,6 +68,11 @@ pub trait Disks: Send + Sync + 'static {
     fn watch(&self, volume: &VolumeName) -> Option<oneshot::Receiver<String>>;
     /// Waits until [`Self::device`] knows of a device that an earlier node attached.
     async fn settled(&self, _volume: &VolumeName) {}
+    /// Whether a promotion waits for `min_replicas`.
+    #[doc(hidden)]
+    fn awaits_replicas(&self, _volume: &VolumeName) -> bool {
+        false
+    }
 }
 
 #[async_trait]
@@ -97,6 +104,34 @@ impl Disks for MirrorsHandle {
 
     async fn settled(&self, volume: &VolumeName) {
         Self::settled(self, volume).await;
+    }
+
+    fn awaits_replicas(&self, volume: &VolumeName) -> bool {
+        self.shortfall(volume).is_some()
+    }
+}
+
+/// Promotes a volume by `deadline`, or returns `None`. While the promotion waits for `min_replicas`, which may take a
+/// whole resync, the deadline stays `start_timeout` away.
+async fn promote_in_time(
+    disks: &dyn Disks,
+    volume: &VolumeName,
+    epoch: Epoch,
+    deadline: &mut Instant,
+    start_timeout: Duration,
+) -> Option<Result<Promoted, MirrorError>> {
+    let mut promotion = disks.promote(volume, epoch);
+    loop {
+        if let Ok(promoted) =
+            timeout_at((*deadline).min(Instant::now() + REPLICAS_POLL_INTERVAL), &mut promotion).await
+        {
+            return Some(promoted);
+        }
+        if disks.awaits_replicas(volume) {
+            *deadline = Instant::now() + start_timeout.max(REPLICAS_POLL_INTERVAL);
+        } else if Instant::now() >= *deadline {
+            return None;
+        }
     }
 }
 
@@ -186,7 +221,7 @@ impl MirrorDisks {
     ) -> Result<oneshot::Receiver<String>, AgentError> {
         let volume = VolumeName::new(request.resource.as_str());
         let disks = self.disks()?;
-        let until = Instant::now() + config.start_timeout;
+        let mut until = Instant::now() + config.start_timeout;
         let late = |what: &str| AgentError::Timeout {
             what: format!("TSK-1819: {what} of mirrored disk {volume}"),
             limit: config.start_timeout,
@@ -213,17 +248,18 @@ impl MirrorDisks {
         }
         let mkfs = self.prepare_mkfs(disks, &volume, config, is_new).map_err(record_error)?;
         self.write(request, DiskRecord::default())?;
-        let promoted = match timeout_at(until, disks.promote(&volume, request.epoch)).await {
-            Ok(Ok(promoted)) => promoted,
-            Ok(Err(error)) => {
-                self.undo(request, disks, &volume, until).await;
-                return Err(failed("TSK-1819", error.to_string()));
-            }
-            Err(_) => {
-                self.undo(request, disks, &volume, until).await;
-                return Err(late("opening"));
-            }
-        };
+        let promoted =
+            match promote_in_time(disks, &volume, request.epoch, &mut until, config.start_timeout).await {
+                Some(Ok(promoted)) => promoted,
+                Some(Err(error)) => {
+                    self.undo(request, disks, &volume, until).await;
+                    return Err(failed("TSK-1819", error.to_string()));
+                }
+                None => {
+                    self.undo(request, disks, &volume, until).await;
+                    return Err(late("opening"));
+                }
+            };
         let record =
             DiskRecord { device: Some(promoted.device.clone()), mount: config.mount.clone(), mount_id: None };
         self.write(request, record.clone())?;

@@ -63,7 +63,8 @@ pub async fn consequences(
             let is_kept = new.resources.contains_key(&resource);
             if is_kept && policy == MemberPolicy::Stopped && !after.non_critical {
                 changes.insert(resource, ResourceChange::Starts);
-            } else if (before.non_critical, before.check_retries) != (after.non_critical, after.check_retries)
+            } else if (before.non_critical, before.check_retries, before.min_replicas)
+                != (after.non_critical, after.check_retries, after.min_replicas)
             {
                 changes.entry(resource).or_insert(ResourceChange::Reloads);
             }

@@ -304,6 +304,7 @@ pub(crate) struct ResourceParts {
     pub(crate) ready_span: Option<Span>,
     pub(crate) critical_span: Option<Span>,
     pub(crate) check_retries_span: Option<Span>,
+    pub(crate) min_replicas_span: Option<Span>,
 }
 
 impl ResourceDraft {

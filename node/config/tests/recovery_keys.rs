@@ -1,4 +1,4 @@
-//! A resource's keys `critical` and `check_retries`.
+//! A resource's keys `critical`, `check_retries` and `min_replicas`.
 
 use tasuki_config::{Kind, edit_modify, parse, to_toml};
 use tasuki_core::{
@@ -26,7 +26,7 @@ fn they_are_written_back_edited_and_need_their_level() {
     let config = read(&file("critical = false\ncheck_retries = 2"));
     assert_eq!(
         ResourceKeys::of(&config, "report"),
-        ResourceKeys { ready: None, non_critical: true, check_retries: 2 }
+        ResourceKeys { ready: None, non_critical: true, check_retries: 2, min_replicas: None }
     );
     assert_eq!(read(&to_toml(&config)), config);
     assert_eq!(of_config(&config), Level::POLICIES);
@@ -70,5 +70,31 @@ fn nothing_critical_may_rest_on_a_non_critical_member() {
             parse(&file(&format!("critical = false\n{rest}")), "file").err().map(|it| it.to_string());
         assert_eq!(errors.is_some(), !expected.is_empty(), "{rest}: {errors:?}");
         assert!(errors.as_deref().unwrap_or_default().contains(expected), "{rest}: {errors:?}");
+    }
+}
+
+#[test]
+fn min_replicas_is_a_key_of_mirrored_disks_that_have_as_many_replicas() {
+    let with_disk = |keys: &str| {
+        let disk = "name = \"disk\"\ntype = \"mirror_disk\"\ndata = \"/dev/d\"\nmetadata = \"/dev/m\"";
+        file(&format!(
+            "[[group]]\nname = \"db\"\nservers = [\"kiki\", \"lala\"]\n[[group.resource]]\n{disk}\n{keys}"
+        ))
+    };
+    let (plain, config) = (read(&with_disk("")), read(&with_disk("min_replicas = 2")));
+    assert_eq!(read(&with_disk("min_replicas = 1")), plain);
+    assert!(!to_toml(&plain).contains("min_replicas"));
+    assert_eq!((read(&to_toml(&config)), of_config(&config)), (config.clone(), Level::MIN_REPLICAS));
+    let set =
+        |from, to: &str| edit_modify(from, Kind::Resource, "disk", &[("min_replicas".into(), to.into())]);
+    assert_eq!((set(&plain, "2").unwrap(), set(&config, "1").unwrap()), (config.clone(), plain.clone()));
+
+    for (text, expected) in [
+        (with_disk("min_replicas = 3"), "could never acknowledge a write"),
+        (with_disk("min_replicas = 0"), "min_replicas"),
+        (file("min_replicas = 2"), "min_replicas"),
+    ] {
+        let errors = parse(&text, "file").unwrap_err().to_string();
+        assert!(errors.contains(expected), "{errors}");
     }
 }

@@ -288,6 +288,10 @@ impl VolumePath for RemotePath {
         self.cast(Call::SetTopology(peers.clone(), group.clone()));
     }
 
+    fn set_min_replicas(&self, replicas: usize) {
+        self.cast(Call::SetMinReplicas(replicas));
+    }
+
     fn report(&self) -> Option<ReplicaReport> {
         self.status().report
     }

@@ -114,6 +114,7 @@ pub enum Call {
     Close,
     SetTopology(BTreeSet<ServerName>, GroupName),
     Snapshot(SnapshotCall),
+    SetMinReplicas(usize),
 }
 
 /// A replica's status precedes every reply and event that concerns it, if it has changed.

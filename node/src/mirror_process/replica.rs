@@ -91,6 +91,7 @@ pub async fn perform(path: &dyn VolumePath, call: Call) -> Result<Value, VolumeE
         Call::BecomeSecondary => path.become_secondary().await?,
         Call::RememberFailure => path.remember_failure().await?,
         Call::SetTopology(peers, group) => path.set_topology(&peers, &group),
+        Call::SetMinReplicas(replicas) => path.set_min_replicas(replicas),
         Call::Snapshot(call) => path.snapshot(call).await?,
         Call::Close => path.close().await,
     }

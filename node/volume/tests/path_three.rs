@@ -1,6 +1,7 @@
 //! Three replicas: one or two are lost, and the service continues on the rest. The tests make the decisions
 //! that the mirror's state machine makes in a node.
 
+mod min_replicas;
 mod secondary_maps;
 
 use std::{

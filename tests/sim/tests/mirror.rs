@@ -4,6 +4,7 @@
 mod drives;
 mod failover;
 mod group;
+mod min_replicas;
 mod planned;
 mod restarts;
 mod survivor;

@@ -90,6 +90,8 @@ added_keys! {
         non_critical: bool => Level::POLICIES,
         /// The consecutive failures of its own health check that are tolerated.
         check_retries: u32 => Level::POLICIES,
+        /// Of a mirrored disk: the replicas that a write needs. `None` means one.
+        min_replicas: Option<usize> => Level::MIN_REPLICAS,
     }
 }
 

@@ -15,6 +15,7 @@ pub mod former_addresses;
 pub(crate) mod json;
 pub mod logical_slots;
 pub mod major_upgrade;
+pub mod min_replicas;
 pub mod monitoring;
 pub mod mount_table;
 pub mod non_critical;

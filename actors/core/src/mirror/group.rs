@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     ids::{Epoch, GroupName, Revision, ServerName, VolumeName},
+    internal::min_replicas::lacks_replicas,
     registry::{
         Item, Key, Level, State,
         mirror::{Volume, VolumeCommand, volumes_of},
@@ -110,6 +111,9 @@ pub fn backs_diskless_primary(state: &State, volume: &Volume, server: &ServerNam
 ///
 /// An owner may be serving diskless, so no other server is chosen while there is one. Otherwise the last primary is
 /// preferred, which has the dirty maps.
+///
+/// The owner does the same while the start of another volume waits for `min_replicas`, because the volumes of a group
+/// are only resynced together.
 #[must_use]
 pub fn offline_source<'a>(state: &'a State, volume: &'a Volume) -> Option<(&'a ServerName, Epoch)> {
     let ownership = &state.groups.get(&volume.group)?.ownership.value;
@@ -120,18 +124,27 @@ pub fn offline_source<'a>(state: &'a State, volume: &'a Volume) -> Option<(&'a S
         Some(owner) => Some(owner).filter(is_fit),
         None => volume.opened_by.iter().chain(&volume.good).find(is_fit),
     }?;
-    GroupReplicas::of(state, &volume.group).is_split().then_some((source, ownership.epoch))
+    let replicas = GroupReplicas::of(state, &volume.group);
+    let is_due = replicas.is_split() || replicas.0.len() > 1 && owner_awaits_replicas(state, &volume.group);
+    is_due.then_some((source, ownership.epoch))
+}
+
+fn owner_awaits_replicas(state: &State, group: &GroupName) -> bool {
+    let ownership = state.groups.get(group).map(|entry| &entry.ownership.value);
+    ownership.is_some_and(|it| it.owner.is_some() && it.release.is_none()) && lacks_replicas(state, group)
 }
 
 /// Whether the source may open the volume now. That would outdate an up-to-date replica whose server is down,
-/// interrupt a force, which takes one command for each volume, and overwrite an area during maintenance.
+/// interrupt a force, which takes one command for each volume, and overwrite an area during maintenance. A start that
+/// waits for replicas is about to outdate such a replica anyway.
 #[must_use]
 pub fn may_open_offline(state: &State, volume: &Volume, now: WallTime) -> bool {
     let mut forces =
         registered_volumes(state, &volume.group).filter_map(|(_, item)| item.value.forced.as_ref());
     forces.all(|forced| now.0.abs_diff(forced.at.0) >= FORCE_TIME_MS)
         && !state.is_unmanaged(&volume.group)
-        && volume.good.iter().all(|server| state.presence(server).is_some_and(|it| it.up))
+        && (volume.good.iter().all(|server| state.presence(server).is_some_and(|it| it.up))
+            || owner_awaits_replicas(state, &volume.group))
 }
 
 impl State {

@@ -74,6 +74,8 @@ pub struct ReplicaReport {
     pub repaired_blocks: u64,
     /// On the primary: the replicas that differed from the majority in the last verification, and were not repaired.
     pub outvoted: BTreeSet<ServerName>,
+    /// False for an older data path, which ignores `min_replicas`.
+    pub knows_min_replicas: bool,
 }
 
 /// Begins the only problem of TSK-1833 with which a replica still works.

@@ -20,6 +20,7 @@
 //! | `peers` | each peer: connected, in sync, resyncing or lost |
 //! | `proposals` | what to commit, and what to assume while the outcome is unknown (R25, R26) |
 //! | `disk` | failure of the local disk (R27) |
+//! | `minimum` | fewer replicas than `min_replicas` (R63) |
 //! | `closing` | demotion |
 //! | `adoption` | a volume that an earlier node left open (R46) |
 //!
@@ -32,6 +33,7 @@ mod closing;
 mod disk;
 mod invariants;
 mod messages;
+mod minimum;
 mod opening;
 mod peers;
 mod proposals;
@@ -41,6 +43,8 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+#[doc(hidden)]
+pub use self::minimum::Shortfall;
 pub use self::{
     adoption::Adoption,
     messages::{Action, Event, Note, Outcome, PeerMode, PromoteError, ResyncRequest, Rules, Wake},
@@ -55,6 +59,7 @@ use super::{DiskState, geometry::Geometry, group::GroupReplicas, handshake::Loca
 use crate::{
     ids::{Epoch, Generation, Revision, ServerName},
     registry::mirror::Volume,
+    time::Timestamp,
 };
 
 /// The state machine of one replica.
@@ -65,7 +70,7 @@ pub struct Mirror {
     /// secondary.
     pub own: Option<LocalCopy>,
     /// Peers known to be down. `Open` marks them outdated at once, without waiting for them. Refreshed before
-    /// each `Promote`; a wrong value is not unsafe.
+    /// each `Promote` and each `time_shortfall`; a wrong value is not unsafe.
     pub away: BTreeSet<ServerName>,
     /// Refreshed before each event. The registry refuses what a stale value would allow.
     pub group: GroupReplicas,
@@ -74,6 +79,11 @@ pub struct Mirror {
     /// The servers whose replicas are on [changed devices](super::changed_device): this one unless it is serving
     /// already, and peers that have said so. Refreshed before each event.
     pub changed_devices: BTreeSet<ServerName>,
+    /// The replicas that a write needs, including the local one. Refreshed before each event.
+    #[doc(hidden)]
+    pub min_replicas: usize,
+    /// When `time_shortfall` first saw the present shortfall.
+    short_since: Option<Timestamp>,
     volume: Option<(Volume, Revision)>,
     /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
@@ -105,6 +115,8 @@ impl Mirror {
             group: GroupReplicas::default(),
             diskless_peers: BTreeSet::new(),
             changed_devices: BTreeSet::new(),
+            min_replicas: 1,
+            short_since: None,
             volume: None,
             owner: None,
             tenure: None,
@@ -154,8 +166,12 @@ impl Mirror {
                 self.propose_up_to_date(actions);
                 self.propose_resize(actions);
                 self.attach(actions);
+                self.finish_promotion(actions);
             }
             self.close(actions);
+        }
+        if self.timed_shortfall().is_none() {
+            self.short_since = None;
         }
     }
 

@@ -9,11 +9,11 @@ use std::{
 
 use tasuki_core::{
     ids::{Epoch, GroupName, ServerName, VolumeName},
-    internal::first_start::LastOpening,
+    internal::{first_start::LastOpening, min_replicas},
     mirror::{
         DiskState, LinkState, Role,
         report::{ReplicaReport, SnapshotCall},
-        state::{Event, PromoteError, ResyncRequest},
+        state::{Event, PromoteError, ResyncRequest, Shortfall},
     },
     registry::mirror::Volume,
 };
@@ -191,6 +191,13 @@ impl MirrorsHandle {
             }
         }
         is_reachable
+    }
+
+    /// Set while this server is the primary, or is becoming that, with fewer replicas in sync than `min_replicas`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shortfall(&self, volume: &VolumeName) -> Option<Shortfall> {
+        self.volume_slot(volume).ok()?.inner().shortfall
     }
 
     /// The device and group epoch of a volume that is promoted here.
@@ -406,7 +413,15 @@ fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> Mir
         .map(|it| registry.current_name(&it.rules.group).clone());
     let mut path = volume_slot.path().map(|path| path.view());
     let reported = volume_slot.path().and_then(|path| path.report()?.problem());
+    let is_primary = path.as_ref().is_some_and(|path| path.role == Role::Primary);
+    let ignores_minimum = is_primary
+        && min_replicas::of(&registry, volume) > 1
+        && volume_slot.path().is_some_and(|path| !path.report().is_some_and(|it| it.knows_min_replicas));
     let inner = volume_slot.inner();
+    let minimum = match ignores_minimum {
+        true => Some("TSK-1874: an older mirror process serves it, and ignores min_replicas".to_owned()),
+        false => inner.shortfall.map(|shortfall| shortfall.to_string()),
+    };
     let seen = path.iter_mut().flat_map(|path| &mut path.peers);
     for peer in seen.filter(|peer| inner.apart.contains(&peer.server)) {
         peer.link = LinkState::Diverged;
@@ -423,7 +438,7 @@ fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> Mir
         disk: path.as_ref().map_or(DiskState::Diskless, |path| DiskState::of(path.disk, good)),
         facts,
         path,
-        problem: inner.problem.clone().or(failed).or(reported),
+        problem: inner.problem.clone().or(failed).or(minimum).or(reported),
         verified: inner.verified.clone(),
     }
 }

@@ -5,10 +5,11 @@
 //! under the next epoch.
 //!
 //! The submodules open or adopt the local replica, record disk failures and verifications, handle the data path's
-//! events, resync a split group, and perform the core's actions.
+//! events, apply `min_replicas`, resync a split group, and perform the core's actions.
 
 mod adoption;
 mod failed;
+mod minimum;
 mod offline;
 mod opening;
 mod path_events;
@@ -28,7 +29,7 @@ use tasuki_core::{
     mirror::{
         Role,
         group::GroupReplicas,
-        state::{Event, Mirror, ResyncRequest, Wake},
+        state::{Event, Mirror, ResyncRequest, Shortfall, Wake},
     },
     registry::State as Registry,
     time::Timestamp,
@@ -107,6 +108,10 @@ pub struct State {
     has_offline_failed: bool,
     /// When the last one began.
     offline_began: Option<Timestamp>,
+    /// The `min_replicas` that the present data path was given.
+    applied_min_replicas: Option<usize>,
+    /// The shortfall of the last event, while it lasts.
+    reported_shortfall: Option<Shortfall>,
     /// The last stored volume epoch.
     epoch: Epoch,
     path_queue: Option<PathQueue>,
@@ -170,6 +175,8 @@ impl Actor for MirrorActor {
             offline_epoch: None,
             has_offline_failed: false,
             offline_began: None,
+            applied_min_replicas: None,
+            reported_shortfall: None,
             epoch: Epoch(0),
             path_queue: None,
             device: None,
@@ -210,6 +217,7 @@ impl Actor for MirrorActor {
                     let now = state.context.ports.clock.now();
                     state.context.measurements.record_mirror(&state.volume, &path.view(), now);
                 }
+                state.watch_shortfall();
                 state.verify_if_due();
                 state.end_offline_resync_if_due();
                 state.resync_offline_if_due();
@@ -244,11 +252,12 @@ fn changed_devices(path: &dyn VolumePath, me: &ServerName) -> BTreeSet<ServerNam
 impl State {
     fn on_registry_change(&mut self) {
         let registry = self.context.state();
-        let config = configured(&registry, self.context.me()).remove(&self.volume);
-        if let Some(config) = config
-            && self.config.as_ref() != Some(&config)
-        {
-            self.configure(config);
+        // A disk that a push has removed keeps its settings while it stops.
+        if let Some(config) = configured(&registry, self.context.me()).remove(&self.volume) {
+            if self.config.as_ref() != Some(&config) {
+                self.configure(config);
+            }
+            self.apply_min_replicas();
         }
         self.update_addresses();
         let Some(group) = self.config.as_ref().map(|config| config.rules.group.clone()) else { return };
@@ -366,6 +375,7 @@ impl State {
         let actions = machine.on(event);
         self.volume_slot.inner().in_sync = machine.in_sync();
         self.volume_slot.inner().apart = machine.apart();
+        self.forget_ended_shortfall();
         for action in actions {
             self.perform(action);
         }

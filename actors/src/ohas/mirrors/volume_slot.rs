@@ -11,6 +11,7 @@ use std::{
 use ractor::ActorRef;
 use tasuki_core::{
     ids::{Epoch, ServerName, VolumeName},
+    mirror::state::Shortfall,
     time::Timestamp,
 };
 use tokio::sync::{Mutex as AsyncMutex, Notify, mpsc, oneshot};
@@ -100,6 +101,8 @@ pub struct Inner {
     pub apart: BTreeSet<ServerName>,
     /// Peers in sync with this replica. Valid only while the device is up.
     pub in_sync: BTreeSet<ServerName>,
+    /// Set while this primary has fewer replicas in sync than `min_replicas`.
+    pub shortfall: Option<Shortfall>,
     /// The result of the last verification.
     pub verified: Option<VerifyReport>,
     /// When a verification last began or ended.

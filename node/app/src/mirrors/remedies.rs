@@ -35,7 +35,7 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
         "TSK-1828" => "free some space; it is retried automatically",
         "TSK-1829" => "use a dedicated partition or file",
         "TSK-1831" if is_unverified_copy(problem) => {
-            "run its group while both servers are up, which compares the replicas; until then the group does not start here alone"
+            "run its group while all its servers are up, which compares the replicas; until then the group does not start here alone"
         }
         "TSK-1831" => {
             "check the path and the mount; it is resynced once another replica is primary, or `tasuki mirror force` uses it as it is"
@@ -47,7 +47,13 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
             "check the other server's disk; with a `peer_timeout` other than `0s`, writes continue without it"
         }
         "TSK-1869" => {
-            "`tasuki mirror verify NAME` repairs what the other replica has; `tasuki mirror differences NAME` names the files of the rest"
+            "`tasuki mirror verify NAME` repairs what another replica has; `tasuki mirror differences NAME` names the files of the rest"
+        }
+        "TSK-1873" => {
+            "bring back another replica; to continue with fewer, run `tasuki resource modify NAME --attr min_replicas=1`"
+        }
+        "TSK-1874" => {
+            "move the group to another server, and then restart the whole `tasuki` service on this one"
         }
         "TSK-1861" => "stop the program that listens on that port, or give the disk another `port`",
         _ => return None,

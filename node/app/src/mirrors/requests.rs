@@ -6,6 +6,7 @@ use tasuki_actors::ohas::mirrors::MirrorError;
 use tasuki_core::{
     config::GroupConfig,
     ids::{GroupName, Revision, ServerName, VolumeName},
+    internal::min_replicas,
     mirror::{DiskState, LinkState, rebuild::Condition, report::BEFORE_RESYNC, state::ResyncRequest},
     registry::{
         Command, Key, State,
@@ -205,6 +206,18 @@ impl App {
                         &format!(
                             "rebuild one when the other is up to date: `tasuki mirror rebuild {volume} --full --server SERVER`"
                         ),
+                    ));
+                }
+                if full && min_replicas::blocks_writes(state, volume, &up_to_date) {
+                    return Err(coded(
+                        "TSK-1873",
+                        format!(
+                            "a full rebuild would leave {volume} with fewer replicas than min_replicas, and stop its group"
+                        ),
+                        &format!(
+                            "`tasuki mirror verify {volume}` compares the replicas without that; or lower min_replicas first"
+                        ),
+                        Exit::Refused,
                     ));
                 }
                 if let Some(copy) = copies.iter().find(|copy| !discard && mirrors.is_apart(volume, copy)) {

@@ -1,4 +1,4 @@
-//! Refuses a `critical = false` or a `check_retries` that could not have its effect.
+//! Refuses a `critical = false`, a `check_retries` or a `min_replicas` that could not have its effect.
 
 use std::collections::BTreeMap;
 
@@ -21,6 +21,7 @@ use crate::{
 pub(crate) struct KeySpans {
     non_critical: BTreeMap<ResourceName, Span>,
     check_retries: BTreeMap<ResourceName, Span>,
+    min_replicas: BTreeMap<ResourceName, (Span, usize)>,
 }
 
 impl KeySpans {
@@ -31,6 +32,9 @@ impl KeySpans {
             let (name, parts) = (ResourceName::new(name.get_ref().as_str()), &resource.parts);
             if let Some(span) = parts.critical_span.clone().filter(|_| parts.added.non_critical) {
                 spans.non_critical.insert(name.clone(), span);
+            }
+            if let Some(key) = parts.min_replicas_span.clone().zip(parts.added.min_replicas) {
+                spans.min_replicas.insert(name.clone(), key);
             }
             if let Some(span) = parts.check_retries_span.clone().filter(|_| parts.added.check_retries > 0) {
                 spans.check_retries.insert(name, span);
@@ -58,6 +62,15 @@ pub(crate) fn check(reading: &Reading, spans: &KeySpans, config: &ClusterConfig)
                 .found("`critical = false`")
                 .expected("a program in a group, whose failure affects no critical member")
                 .remedy(remedy);
+        }
+    }
+    for (name, (span, needed)) in &spans.min_replicas {
+        if let Some(replicas) = group_of(name).map(|group| group.servers.len()).filter(|it| it < needed) {
+            reading
+                .report(Code::BadValue, span, format!("mirrored disk {name} could never acknowledge a write"))
+                .found(format!("`min_replicas = {needed}`"))
+                .expected(format!("at most the number of servers in its group, which is {replicas}"))
+                .remedy("lower `min_replicas`, or add a server to the group");
         }
     }
     for (name, span) in &spans.check_retries {

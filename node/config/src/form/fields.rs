@@ -218,6 +218,7 @@ impl FormDocument<'_> {
         let added = resource::ADDED_KEYS.iter().filter(|key| match key.name {
             _ if self.has(section_ref, key.name) => true,
             "critical" => member && root.facts.rank == Rank::Program,
+            resource::MIN_REPLICAS => root.name == MIRROR_DISK,
             "check_retries" => attributes.iter().any(|one| one.name == "check_interval"),
             _ => true,
         });

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use tasuki_core::{
     config::{ResourceConfig, Value},
     ids::ResourceName,
-    internal::added_keys::ResourceKeys,
+    internal::{added_keys::ResourceKeys, replica_sets::MAX_REPLICAS},
     registry::Level,
     types::{LSB, MIRROR_DISK, OCF, OcfAgent, ROOT, VIP, init_script},
 };
@@ -45,7 +45,11 @@ pub(crate) static ADDED_KEYS: LazyLock<Vec<Key<ResourceKeys>>> = LazyLock::new(|
     Key::<ResourceKeys>::stored("critical", Input::Flag, "`false` lets a member of a group fail, retry and be stopped alone. It then never moves its group, and the service is degraded while it is down. Only for programs that no critical member depends on.", FLAG.read, |to, critical| to.config.non_critical = !critical)
         .with_writer(|keys| Some(table::plain(&!keys.non_critical))).since(Level::POLICIES),
     key!(ResourceKeys.check_retries, number::<0, { policies::MAX_RETRIES }>(), "The number of consecutive failures of the resource's own check that are tolerated, like `retries` of a monitor. A resource that is known to have exited is recovered at once.").since(Level::POLICIES),
+    Key::<ResourceKeys>::stored(MIN_REPLICAS, Input::Number, "Only of a mirrored disk: the [replicas that a write needs](disks/mirror-min-replicas.md), including the primary's. With fewer, the group stops until there are enough again.", number::<1, { MAX_REPLICAS as u32 }>().read, |to, replicas| to.config.min_replicas = (replicas > 1).then_some(replicas as usize))
+        .with_writer(|keys| Some(table::plain(&keys.min_replicas.unwrap_or(1)))).since(Level::MIN_REPLICAS),
 ]);
+
+pub(crate) const MIN_REPLICAS: &str = "min_replicas";
 
 const MEMBERS: Codec<Vec<ResourceName>> = Codec {
     input: Input::Several(Vec::new()),
@@ -162,11 +166,14 @@ pub(crate) fn read_common(section: &Section<'_>, known: Option<&ResolvedType<'_>
     });
     let keys = KEYS.iter().filter(|key| key.is_common()).chain(policies::KEYS.iter());
     let mut draft = table::read(section, keys, policies::defaults(is_address));
-    let added = table::read(section, ADDED_KEYS.iter(), ResourceKeys::default());
+    let is_mirror = matches!(kind, Some(KindDraft::MirrorDisk(_)));
+    let added_keys = ADDED_KEYS.iter().filter(|key| is_mirror || key.name != MIN_REPLICAS);
+    let added = table::read(section, added_keys, ResourceKeys::default());
     draft.parts = ResourceParts {
         ready_span: added.key_span("ready"),
         critical_span: added.key_span("critical"),
         check_retries_span: added.key_span("check_retries"),
+        min_replicas_span: added.key_span(MIN_REPLICAS),
         added: added.config,
         type_name: known.map(|known| known.name.clone()),
         root_type: known.map(|known| known.built_in),

@@ -160,6 +160,10 @@ impl VolumePath for SystemPath {
         self.volume.set_topology(peers, &shared);
     }
 
+    fn set_min_replicas(&self, replicas: usize) {
+        self.volume.set_min_replicas(replicas);
+    }
+
     fn report(&self) -> Option<ReplicaReport> {
         let mut report = self.volume.report();
         report.device_backend = self.lock_held().as_ref().map(|held| held.backend);

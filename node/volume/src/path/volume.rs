@@ -279,6 +279,11 @@ impl Volume {
         self.run_on_engine(move |engine| engine.acknowledge.set(acknowledge));
     }
 
+    /// Sets the replicas, including this one, that must be in sync before a write is acknowledged (R63). Applies at once.
+    pub fn set_min_replicas(&self, replicas: usize) {
+        self.run_on_engine(move |engine| engine.set_min_replicas(replicas));
+    }
+
     /// Sets the servers that have the other replicas, and the volumes with which this one stays at one moment (R51).
     pub fn set_topology(&self, peers: &BTreeSet<ServerName>, group: &Arc<VolumeGroup>) {
         let (peers, group) = (peers.clone(), group.clone());

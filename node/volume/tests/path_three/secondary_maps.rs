@@ -40,14 +40,14 @@ impl Three {
     }
 
     /// The primary continues without a peer.
-    async fn drop_peer(&self, primary: usize, peer: usize) {
+    pub(super) async fn drop_peer(&self, primary: usize, peer: usize) {
         let volume = &self.servers[primary].volume;
         volume.set_peer(self.name(peer), PeerMode::Absent).await;
         volume.disconnect(self.name(peer));
     }
 
     /// Connects a peer, and copies only what the two dirty maps name.
-    async fn resync(&self, primary: usize, peer: usize, epoch: u64) {
+    pub(super) async fn resync(&self, primary: usize, peer: usize, epoch: u64) {
         let (volume, seen) = (&self.servers[primary].volume, self.seen(primary));
         self.meet(primary, peer, epoch).await;
         volume.set_peer(self.name(peer), PeerMode::Syncing).await;
@@ -182,6 +182,7 @@ async fn walk(seed: u64) {
             }
             7 if in_sync.contains(&peer) => {
                 let _may_be_acknowledged = begin_write(&handle, offset, content).await;
+                // Varies how far the write has come at the crash.
                 tokio::time::sleep(Duration::from_millis(below(2))).await;
                 three.reboot(primary, || below(2) == 0);
                 (primary, epoch, in_sync) = (peer, epoch + 1, BTreeSet::new());

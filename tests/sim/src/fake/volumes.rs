@@ -82,6 +82,7 @@ struct OpenReplica {
     device: bool,
     failed: bool,
     diskless: Option<ServerName>,
+    min_replicas: usize,
     modes: BTreeMap<ServerName, PeerMode>,
     /// On a primary: the peers that accepted its connection.
     met: BTreeMap<ServerName, ConnectedPeer>,
@@ -97,6 +98,17 @@ struct ConnectedPeer {
     life: u64,
     /// The peer's write mode has been set since it connected.
     set: bool,
+}
+
+/// Repeats an attempt while it has to wait. `None` if it fails.
+async fn retry(attempt: impl Fn() -> Tried) -> Option<()> {
+    loop {
+        match attempt() {
+            Tried::Done => return Some(()),
+            Tried::Failed => return None,
+            Tried::Waits => tokio::time::sleep(Duration::from_millis(1)).await,
+        }
+    }
 }
 
 /// A task that is aborted on drop.
@@ -286,13 +298,22 @@ impl Disks {
     pub async fn write(&self, server: &ServerName, volume: &str, block: usize, value: u64) -> Option<()> {
         let which = (server.clone(), VolumeName::from(volume));
         let life = self.inner().open.get(&which).filter(|live| live.device).map(|live| live.life)?;
-        loop {
-            match self.try_write(&which, life, block, value) {
-                Tried::Done => return Some(()),
-                Tried::Failed => return None,
-                Tried::Waits => tokio::time::sleep(Duration::from_millis(1)).await,
-            }
-        }
+        retry(|| self.try_write(&which, life, block, value)).await?;
+        retry(|| self.try_acknowledge(&which, life)).await
+    }
+
+    /// A completed write waits until `min_replicas` replicas are in sync (R63).
+    fn try_acknowledge(&self, which: &ReplicaKey, life: u64) -> Tried {
+        let inner = self.inner();
+        let live = inner.open.get(which).filter(|live| live.life == life && live.device && !live.failed);
+        let Some(live) = live else { return Tried::Failed };
+        let in_sync = live.modes.iter().filter(|(peer, mode)| {
+            **mode == PeerMode::Required
+                && inner.is_set(which, peer)
+                && self.is_connected(&inner, which, peer)
+        });
+        let replicas = usize::from(live.diskless.is_none()) + in_sync.count();
+        if replicas >= live.min_replicas { Tried::Done } else { Tried::Waits }
     }
 
     /// Reads a block through the device on `server`.
@@ -420,6 +441,7 @@ impl Volumes for OfServer {
             device: false,
             failed: false,
             diskless: None,
+            min_replicas: 1,
             modes: BTreeMap::new(),
             met: BTreeMap::new(),
             calling: BTreeMap::new(),

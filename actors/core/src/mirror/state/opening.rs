@@ -198,7 +198,9 @@ impl Mirror {
         if !self.has_latest_generation() {
             return Ok(None);
         }
-        let may_go = |peer: &&ServerName| *peer != me && !self.is_starting_on_changed_device();
+        let may_go = |peer: &&ServerName| {
+            *peer != me && !self.is_starting_on_changed_device() && self.has_enough_servers()
+        };
         let away: BTreeSet<_> = self.away.intersection(&facts.good).filter(may_go).cloned().collect();
         let without = &away - &self.group.last_among(&away);
         Ok(Some(VolumeCommand::Open { server: me.clone(), group_epoch, epoch: facts.epoch.next(), without }))
@@ -294,8 +296,19 @@ impl Mirror {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Asked) else {
             return;
         };
-        (tenure.device, tenure.inherits_device) = (Device::There, false);
-        if tenure.ends.is_none() {
+        tenure.device = Device::There;
+        self.finish_promotion(actions);
+        if let Some(tenure) = &mut self.tenure {
+            tenure.inherits_device = false;
+        }
+    }
+
+    /// Hands the device to the resource. A device that is not in use yet first waits for enough replicas (R63).
+    pub(super) fn finish_promotion(&mut self, actions: &mut Vec<Action>) {
+        let must_wait = self.shortfall().is_some_and(|shortfall| !shortfall.is_in_use);
+        if let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::There)
+            && !(must_wait || tenure.promoted || tenure.ends.is_some())
+        {
             tenure.promoted = true;
             actions.push(Action::Promoted(Ok(())));
         }

@@ -135,7 +135,7 @@ impl Mirror {
     fn must_outdate(&self, name: &ServerName) -> bool {
         let waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited || tenure.promoted);
         let Some(peer) = self.peers.get(name) else { return true }; // no longer configured
-        if self.is_left_good(name, peer) {
+        if self.is_left_good(name, peer) || self.stays_good(name) {
             return false;
         }
         match &peer.stream {

@@ -16,7 +16,8 @@ use crate::{
     config::{GroupConfig, instances::resource_of},
     ids::{GroupName, ServerName},
     internal::{
-        logical_slots, non_critical::unstoppable_members, rehearsal::Readiness, replica_sets::are_in_majority,
+        logical_slots, min_replicas::lacks_replicas, non_critical::unstoppable_members, rehearsal::Readiness,
+        replica_sets::are_in_majority,
     },
     placement::{board::Board, constraint::Rejection},
     registry::{Command, Refusal, State, postgresql::Database},
@@ -176,6 +177,7 @@ impl<'a> Trial<'a> {
         };
         let mut side_effects = self.side_effects();
         side_effects.extend(self.moves_to_differing_replicas());
+        side_effects.extend(self.waits_for_resyncs());
         side_effects.extend(self.unready_starts());
         side_effects.extend(self.failing_stops());
         side_effects.extend(self.lost_slots());
@@ -258,6 +260,16 @@ impl<'a> Trial<'a> {
                     volume: name.clone(),
                 }
             })
+        })
+    }
+
+    /// The running groups that would have enough servers for `min_replicas`, but stop until a resync has finished.
+    fn waits_for_resyncs(&self) -> impl Iterator<Item = Hazard> {
+        let (before, after) = (&self.snapshot.state, &self.end.state);
+        self.end.online.keys().filter_map(|group| {
+            let server = before.groups.get(group)?.ownership.value.owner.clone()?;
+            (lacks_replicas(after, group) && !lacks_replicas(before, group))
+                .then(|| Hazard::Stops { group: group.clone(), server })
         })
     }
 

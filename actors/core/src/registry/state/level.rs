@@ -109,6 +109,8 @@ impl Level {
     pub const ADDRESS_HANDOVER: Self = Self(36);
     /// A mirrored disk can have three replicas. A new primary relies on the dirty maps that it kept as a secondary (R62).
     pub const THREE_REPLICAS: Self = Self(37);
+    /// The key `min_replicas` of a mirrored disk (R63).
+    pub const MIN_REPLICAS: Self = Self(38);
 
     /// The level assumed for content that only a newer version can read. It is above `KNOWN`, so this version refuses
     /// such content.
@@ -117,7 +119,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::THREE_REPLICAS;
+pub const KNOWN: Level = Level::MIN_REPLICAS;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

@@ -60,7 +60,9 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     if let Some(why) = report.refusal() {
         return about(&name, unhealthy(why));
     }
-    about(&name, report.warning().filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful))
+    let warning =
+        mirrors.shortfall(&name).map(|shortfall| shortfall.to_string()).or_else(|| report.warning());
+    about(&name, warning.filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful))
 }
 
 /// Names the disk in a finding, because an alert otherwise has only a monitor's name, such as `mdw1`.

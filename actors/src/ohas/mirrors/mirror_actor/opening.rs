@@ -179,7 +179,7 @@ impl State {
             before.abort();
         }
         self.path_queue = Some(PathQueue::to(path, self.me.clone()));
-        self.failure_recorded = false;
+        (self.failure_recorded, self.applied_min_replicas) = (false, None);
         let me = self.me.clone();
         if let Some(before) = self.event_task.take() {
             before.abort();

@@ -67,6 +67,7 @@ impl State {
             inner.answer_promoting(|| Err(VolumeError::Ended.into()));
             inner.open.take()
         };
+        self.forget_ended_shortfall();
         self.set_phase(Phase::Closed);
         self.close_and_open(open.map(|(path, _)| path));
         self.reconcile();

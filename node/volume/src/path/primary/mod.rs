@@ -24,6 +24,7 @@ mod flight;
 mod flush;
 mod flush_predictor;
 mod lane;
+mod minimum;
 mod peers;
 mod provenance;
 mod requests;
@@ -48,7 +49,7 @@ use tasuki_core::{
 use tokio::sync::{Notify, Semaphore};
 
 pub(super) use self::checkpoint::InSyncPeer;
-use self::{flight::Flight, flush_predictor::FlushPredictor, peers::Peer};
+use self::{flight::Flight, flush_predictor::FlushPredictor, minimum::Minimum, peers::Peer};
 pub use self::{requests::Barrier, session::Session};
 use super::{
     copy::{DiskError, ReplicaStore},
@@ -90,6 +91,7 @@ pub struct Engine {
     group: RefCell<Arc<VolumeGroup>>,
     flights: RefCell<BTreeMap<u64, Flight>>,
     pub acknowledge: Cell<Acknowledge>,
+    minimum: Minimum,
     /// The flights that are acknowledged already.
     writes_ahead: Cell<usize>,
     route: Cell<IoRoute>,
@@ -132,6 +134,7 @@ impl Engine {
             group: RefCell::default(),
             flights: RefCell::default(),
             acknowledge: Cell::default(),
+            minimum: Minimum::default(),
             writes_ahead: Cell::new(0),
             route: Cell::new(IoRoute::Own),
             diskless_history: RefCell::default(),
@@ -205,8 +208,9 @@ impl Engine {
     /// Stops being primary: disconnects the peers, and persists the dirty maps and the activity log.
     pub async fn end(self: &Rc<Self>) -> Result<(), DiskError> {
         if self.primary.get().is_some() {
-            // Requests that wait for a disconnected required peer are failed below.
-            self.until(|| self.requests_in_flight.get() == 0 || !self.can_serve()).await;
+            // Requests that wait for a disconnected required peer, or for enough replicas, are failed below.
+            let are_blocked = || !self.can_serve() || !self.has_enough_replicas();
+            self.until(|| self.requests_in_flight.get() == 0 || are_blocked()).await;
             // Flush everything, so that the replicas are equal and the log can be emptied. Skip that if a
             // required peer is disconnected: the flush would wait for it, and its unflushed writes are in its
             // dirty map.
@@ -222,6 +226,7 @@ impl Engine {
             self.hang_up(slot).await;
         }
         let was = self.primary.take();
+        self.minimum.forget_writes();
         // The next term sets the modes of its own peers only. A peer that is removed meanwhile must not stay required.
         self.peers.borrow_mut().iter_mut().for_each(|peer| peer.mode = PeerMode::Absent);
         self.group().close(&self.copy.volume);

@@ -84,7 +84,8 @@ impl Engine {
                 counters.in_flight.fetch_add(length, Ordering::Relaxed);
                 let barrier = if durable { Barrier::Awaited } else { self.predict_barrier() };
                 let client = Client::new(Some(answer).into());
-                let result = self.write(offset, data, barrier, (!durable).then(|| client.clone())).await;
+                let write = self.write(offset, data, barrier, (!durable).then(|| client.clone()));
+                let result = self.on_enough_replicas(write).await;
                 counters.in_flight.fetch_sub(length, Ordering::Relaxed);
                 Counters::add(&counters.writes, 1);
                 Counters::add(&counters.written_bytes, length);
@@ -92,18 +93,23 @@ impl Engine {
             }
             Request::Flush { answer } => {
                 self.flush_predictor.set(self.flush_predictor.get().flushed());
-                let result = self.flush().await;
+                let result = self.flush_on_enough_replicas().await;
                 Counters::add(&counters.flushes, 1);
                 let _who_asked_is_gone = answer.send(result);
             }
             Request::Trim { offset, length, durable, answer } => {
-                let result = self.change_in_pieces(offset, length, Change::Trim).await;
-                let _who_asked_is_gone = answer.send(self.flush_if_durable(result, durable).await);
+                let trim = async {
+                    self.flush_if_durable(self.change_in_pieces(offset, length, Change::Trim).await, durable)
+                        .await
+                };
+                let _who_asked_is_gone = answer.send(self.on_enough_replicas(trim).await);
             }
             Request::Zero { offset, length, may_trim, durable, answer } => {
                 let zero = |length| Change::Zero { length, may_trim };
-                let result = self.change_in_pieces(offset, length, zero).await;
-                let _who_asked_is_gone = answer.send(self.flush_if_durable(result, durable).await);
+                let zeroing = async {
+                    self.flush_if_durable(self.change_in_pieces(offset, length, zero).await, durable).await
+                };
+                let _who_asked_is_gone = answer.send(self.on_enough_replicas(zeroing).await);
             }
         }
     }

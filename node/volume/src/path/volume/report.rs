@@ -37,6 +37,7 @@ impl Volume {
         (report.growth, report.needed_size) = (activity.growth, activity.needed_size);
         report.peers_on_changed_devices.clone_from(&activity.peers_on_changed_devices);
         report.outvoted.clone_from(&activity.outvoted);
+        report.knows_min_replicas = true;
         report
     }
 

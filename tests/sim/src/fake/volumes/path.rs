@@ -239,8 +239,14 @@ impl VolumePath for Path {
         self.live(|live| live.spec.peers.clone_from(peers));
     }
 
+    fn set_min_replicas(&self, replicas: usize) {
+        self.live(|live| live.min_replicas = replicas);
+    }
+
     fn report(&self) -> Option<ReplicaReport> {
-        Some(ReplicaReport::default())
+        let mut report = ReplicaReport::default();
+        report.knows_min_replicas = true;
+        Some(report)
     }
 
     fn disconnect(&self, peer: &ServerName) {

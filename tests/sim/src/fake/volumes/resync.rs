@@ -13,17 +13,17 @@ const EACH: Duration = Duration::from_millis(1);
 /// Copies the union of both sides' dirty blocks (R30), then reports completion.
 pub(super) async fn run(disks: Arc<Disks>, which: ReplicaKey, life: u64, peer: ServerName, full: bool) {
     let there = (peer.clone(), which.1.clone());
-    let todo: BTreeSet<usize> = {
+    let to_copy: BTreeSet<usize> = {
         let mut inner = disks.inner();
         let all = || (0..BLOCKS).collect();
         let own = inner.copies.get(&which).map(|copy| copy.differing(&peer)).unwrap_or_default();
         let Some(copy) = inner.copies.get_mut(&there) else { return };
         copy.disk = DiskState::Inconsistent;
-        let todo = if full { all() } else { own.union(&copy.differing(&which.0)).copied().collect() };
-        inner.mark_for_others(&there, std::slice::from_ref(&which.0), &todo);
-        todo
+        let to_copy = if full { all() } else { own.union(&copy.differing(&which.0)).copied().collect() };
+        inner.mark_for_others(&there, std::slice::from_ref(&which.0), &to_copy);
+        to_copy
     };
-    for block in todo {
+    for block in to_copy {
         loop {
             tokio::time::sleep(EACH).await;
             let mut inner = disks.inner();

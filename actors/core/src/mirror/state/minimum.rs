@@ -1,0 +1,101 @@
+//! What a primary does while fewer than `min_replicas` replicas are in sync (R63).
+//!
+//! The data path withholds the acknowledgements on its own, so no write depends on these decisions. They only keep the
+//! service from hanging, and let it return as early as possible:
+//!
+//! | situation | decision |
+//! |---|---|
+//! | too few peers are connected | The others are not outdated, so that one of them can take over |
+//! | the device is in use | Its I/O fails after `peer_timeout`, and the group is recovered |
+//! | the volume is being opened | The promotion waits. It fails only if other servers could serve without this one |
+
+use std::{fmt, time::Duration};
+
+use super::{Action, Mirror, OwnDisk, PromoteError, peers::Stream};
+use crate::{ids::ServerName, time::Timestamp};
+
+/// Replaces a `peer_timeout` of zero, because an unmount would otherwise wait for ever.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Fewer replicas are in sync than a write needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shortfall {
+    pub in_sync: usize,
+    pub needed: usize,
+    /// Programs may be waiting for their writes. Otherwise the start of the resource waits.
+    pub is_in_use: bool,
+}
+
+impl fmt::Display for Shortfall {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { in_sync, needed, is_in_use } = self;
+        let effect = if *is_in_use { "writes are blocked" } else { "the start waits" };
+        write!(f, "TSK-1873: {effect}: min_replicas is {needed}, and replicas in sync: {in_sync}")
+    }
+}
+
+impl Mirror {
+    /// `None` unless this server is the primary, or is becoming that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shortfall(&self) -> Option<Shortfall> {
+        let tenure = self.tenure.as_ref().filter(|_| self.min_replicas > 1 && self.is_serving())?;
+        let in_sync = self.own_replicas() + self.peers.values().filter(|peer| peer.is_in_step()).count();
+        let is_in_use = tenure.promoted || tenure.inherits_device || tenure.ends.is_some();
+        (in_sync < self.min_replicas).then_some(Shortfall { in_sync, needed: self.min_replicas, is_in_use })
+    }
+
+    /// Gives up the volume if a shortfall has lasted too long. To be called about once a second.
+    #[doc(hidden)]
+    pub fn time_shortfall(&mut self, now: Timestamp, peer_timeout: Duration) -> Vec<Action> {
+        let mut actions = Vec::new();
+        let Some(shortfall) = self.timed_shortfall() else {
+            self.short_since = None;
+            return actions;
+        };
+        let timeout = if peer_timeout.is_zero() { DEFAULT_TIMEOUT } else { peer_timeout };
+        if now.since(*self.short_since.get_or_insert(now)) < timeout {
+            return actions;
+        }
+        if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
+            let why =
+                format!("TSK-1873: it reaches fewer than the {} replicas of min_replicas", shortfall.needed);
+            tenure.end(PromoteError::NoDisk(self.rules.volume.clone(), why));
+        }
+        self.fail_io(&mut actions);
+        self.reconcile(&mut actions);
+        actions
+    }
+
+    /// The shortfall, unless it may last for any time.
+    pub(super) fn timed_shortfall(&self) -> Option<Shortfall> {
+        self.shortfall().filter(|shortfall| shortfall.is_in_use || self.others_could_serve())
+    }
+
+    /// Whether this server is cut off from peers that are up, and enough of them to run the group.
+    fn others_could_serve(&self) -> bool {
+        let up = &self.rules.peers - &self.away;
+        self.reaches_too_few() && up.len() >= self.min_replicas && up.iter().any(|peer| self.stays_good(peer))
+    }
+
+    /// Whether an unreachable peer stays up to date, because no write could be acknowledged without it anyway.
+    pub(super) fn stays_good(&self, name: &ServerName) -> bool {
+        let peer = self.peers.get(name).filter(|_| self.reaches_too_few() && self.may_be_good(name));
+        peer.is_some_and(|peer| matches!(peer.stream, Stream::Calling) && !peer.is_unfit())
+    }
+
+    /// Whether the minimum can be met without the peers that are known to be down.
+    pub(super) fn has_enough_servers(&self) -> bool {
+        1 + self.rules.peers.difference(&self.away).count() >= self.min_replicas
+    }
+
+    fn reaches_too_few(&self) -> bool {
+        let connected = self.peers.values().filter(|peer| !peer.is_lost()).count();
+        self.min_replicas > 1 && self.own_replicas() + connected < self.min_replicas
+    }
+
+    fn own_replicas(&self) -> usize {
+        usize::from(self.disk == OwnDisk::Works)
+    }
+}

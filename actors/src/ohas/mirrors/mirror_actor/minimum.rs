@@ -1,0 +1,41 @@
+//! Applies `min_replicas`, and reports while too few replicas are in sync (R63).
+
+use tasuki_core::{internal::min_replicas, mirror::state::Mirror};
+
+use super::{State, down_peers};
+
+impl State {
+    pub(super) fn apply_min_replicas(&mut self) {
+        let needed = min_replicas::of(&self.context.state(), &self.volume);
+        let (Some(machine), Some(path)) = (&mut self.machine, self.volume_slot.path()) else { return };
+        if self.applied_min_replicas.replace(needed) != Some(needed) {
+            path.set_min_replicas(needed);
+        }
+        machine.min_replicas = needed;
+    }
+
+    /// Once a second. A shortfall is an event only when it is seen twice, because each promotion begins with one.
+    pub(super) fn watch_shortfall(&mut self) {
+        let (Some(machine), Some(config)) = (&mut self.machine, &self.config) else { return };
+        machine.away = down_peers(&self.context.state(), &machine.rules.peers);
+        let shortfall = machine.shortfall();
+        let actions = machine.time_shortfall(self.context.ports.clock.now(), config.disk.peer_timeout);
+        let before = std::mem::replace(&mut self.volume_slot.inner().shortfall, shortfall);
+        let lasting = shortfall.filter(|_| before.is_some());
+        if let Some(shortfall) = lasting.filter(|_| lasting != self.reported_shortfall) {
+            self.emit_event("mirror-too-few-replicas", shortfall.to_string());
+        }
+        self.reported_shortfall = lasting;
+        if let Some(shortfall) = shortfall.filter(|it| it.is_in_use && !actions.is_empty()) {
+            self.volume_slot.inner().end_use(&shortfall.to_string());
+        }
+        actions.into_iter().for_each(|action| self.perform(action));
+    }
+
+    /// The status must not show a shortfall until the next second, when it has ended already.
+    pub(super) fn forget_ended_shortfall(&self) {
+        if self.machine.as_ref().and_then(Mirror::shortfall).is_none() {
+            self.volume_slot.inner().shortfall = None;
+        }
+    }
+}

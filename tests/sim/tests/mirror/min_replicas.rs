@@ -1,0 +1,187 @@
+//! With `min_replicas = 2`, no write is acknowledged by one replica, and the group returns by itself (R63).
+
+use tasuki_core::internal::added_keys::{AddedKeys as _, ResourceKeys};
+
+use super::*;
+
+/// Longer than `peer_timeout`, and than any restart or failover that follows it.
+const LONG_OUTAGE: Duration = Duration::from_secs(40);
+
+fn with_minimum(replicas: usize, min_replicas: usize) -> ClusterConfig {
+    let mut config = mirrored(3, replicas, |_| {});
+    let keys = ResourceKeys { min_replicas: Some(min_replicas).filter(|it| *it > 1), ..Default::default() };
+    keys.store(&mut config.types, VOLUME);
+    config
+}
+
+async fn served_with_minimum(replicas: usize) -> (Arc<TestCluster>, Client) {
+    let (cluster, client) = served().await;
+    cluster.until("the newest level", |state| state.level() == KNOWN).await;
+    propose(&cluster, &kiki(), Command::SetConfig { config: with_minimum(replicas, 2) }).await;
+    cluster.until("all replicas", |state| volume(state).is_some_and(|it| it.good.len() == replicas)).await;
+    client.await_progress().await;
+    (cluster, client)
+}
+
+fn third() -> ServerName {
+    tasuki_sim::fake::name(2)
+}
+
+/// Fails if a write is acknowledged within `time`.
+async fn assert_no_progress(client: &Client, time: Duration) {
+    let acknowledged =
+        || client.acked_and_tried.lock().unwrap().values().map(|(number, _)| *number).max().unwrap();
+    let before = acknowledged();
+    tokio::time::sleep(time).await;
+    assert_eq!(acknowledged(), before);
+}
+
+async fn serves_again(cluster: &TestCluster, client: &Client) {
+    client.await_progress().await;
+    client.check();
+    cluster.until("it is online", |state| online_on(state, "web").is_some()).await;
+    cluster.assert_one_owner_at_a_time();
+}
+
+fn problem(cluster: &TestCluster) -> String {
+    let owner = volume(&cluster.newest()).unwrap().owner.clone().unwrap();
+    cluster.node(&owner).unwrap().mirrors().view(&VOLUME.into()).unwrap().problem.unwrap_or_default()
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_a_pair_stops_without_its_secondary_and_returns_with_it() {
+    let (cluster, client) = served_with_minimum(2).await;
+    cluster.kill_machine(&lala()).await;
+    assert_no_progress(&client, Duration::from_secs(5)).await;
+    assert_eq!(problem(&cluster), "TSK-1873: writes are blocked: min_replicas is 2, and replicas in sync: 1");
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert_eq!(problem(&cluster), "TSK-1873: the start waits: min_replicas is 2, and replicas in sync: 1");
+    assert_eq!(cluster.online("web"), None);
+    assert_eq!(
+        volume(&cluster.newest()).unwrap().good,
+        set(&["kiki", "lala"]),
+        "lala lacks no acknowledged write"
+    );
+    cluster.boot(&lala()).await;
+    serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_an_outage_shorter_than_the_peer_timeout_restarts_nothing() {
+    let (cluster, client) = served_with_minimum(2).await;
+    let starts = cluster.machine(&kiki()).starts();
+    for _ in 0..3 {
+        cluster.cut_network("inter");
+        assert_no_progress(&client, Duration::from_secs(7)).await;
+        cluster.heal();
+        serves_again(&cluster, &client).await;
+    }
+    assert_eq!((cluster.online("web"), cluster.machine(&kiki()).starts()), (Some(kiki()), starts));
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_a_resync_that_outlasts_the_timeout_holds_the_writes_and_then_the_start() {
+    let (cluster, client) = served_with_minimum(2).await;
+    let wish = |request| cluster.node(&kiki()).unwrap().mirrors().wish(&VOLUME.into(), request).unwrap();
+    wish(ResyncRequest::Pause);
+    cluster.cut_network("inter");
+    assert_no_progress(&client, DETECT).await;
+    cluster.heal();
+    until_good(&cluster, &["kiki"]).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert!(problem(&cluster).contains("the start waits"));
+    wish(ResyncRequest::Resume);
+    serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_three_replicas_serve_on_without_any_one_server() {
+    let (cluster, client) = served_with_minimum(3).await;
+    let starts = cluster.machine(&kiki()).starts();
+    cluster.kill_machine(&third()).await;
+    tokio::time::sleep(LONG_OUTAGE).await;
+    serves_again(&cluster, &client).await;
+    assert_eq!(cluster.machine(&kiki()).starts(), starts);
+
+    cluster.boot(&third()).await;
+    until_good(&cluster, &["kiki", "lala", third().as_str()]).await;
+    cluster.until_whole().await;
+    cluster.kill_machine(&kiki()).await;
+    cluster.until_online("web", &[lala(), third()]).await;
+    assert_eq!(volume(&cluster.newest()).unwrap().good, set(&["lala", third().as_str()]));
+    serves_again(&cluster, &client).await;
+}
+
+/// The last peer that was lost stays up to date, but its return is not needed.
+#[tokio::test(start_paused = true)]
+async fn r63_any_replica_that_returns_is_enough() {
+    let (cluster, client) = served_with_minimum(3).await;
+    cluster.kill_machine(&third()).await;
+    until_good(&cluster, &["kiki", "lala"]).await;
+    client.await_progress().await;
+    cluster.disks().fail_disk(&lala(), VOLUME);
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    cluster.boot(&third()).await;
+    serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_a_primary_that_is_cut_off_leaves_the_group_to_the_others() {
+    let (cluster, client) = served_with_minimum(3).await;
+    cluster.cut_network("inter");
+    let has_moved = |state: &State| volume(state).is_some_and(|it| it.opened_by != Some(kiki()));
+    assert_no_progress(&client, Duration::from_secs(10)).await;
+    cluster.until("another server has opened the volume", has_moved).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    cluster.heal();
+    serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_a_start_that_waits_can_be_stopped_and_a_lower_minimum_ends_the_wait() {
+    let (cluster, client) = served_with_minimum(2).await;
+    cluster.kill_machine(&lala()).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    propose(&cluster, &kiki(), Command::StopGroup { group: "web".into(), force: false }).await;
+    cluster.until("it has stopped", |state| state.owned_by(&kiki()).count() == 0).await;
+    propose(&cluster, &kiki(), Command::StartGroup { group: "web".into(), on: None }).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    propose(&cluster, &kiki(), Command::SetConfig { config: with_minimum(2, 1) }).await;
+    serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_a_restart_of_the_node_neither_releases_a_held_write_nor_leaves_it_hanging() {
+    let (cluster, client) = served_with_minimum(2).await;
+    cluster.disks().fail_disk(&lala(), VOLUME);
+    until_good(&cluster, &["kiki"]).await;
+    let restart = async {
+        cluster.kill_node(&kiki()).await;
+        cluster.boot(&kiki()).await;
+    };
+    tokio::join!(restart, assert_no_progress(&client, LONG_OUTAGE));
+    assert!(problem(&cluster).contains("the start waits"), "{}", problem(&cluster));
+}
+
+/// The disks of a group are only resynced together (R51), and this one starts after the disk that waits.
+#[tokio::test(start_paused = true)]
+async fn r63_a_disk_that_starts_later_is_resynced_offline() {
+    let (cluster, client) = served_with_minimum(2).await;
+    let mut config = with_minimum(2, 2);
+    let mut log =
+        ResourceConfig::of(ResourceKind::MirrorDisk(MirrorDiskConfig::of("/log".into(), "/log-meta".into())));
+    log.depends_on = Some([VOLUME.into()].into());
+    config.groups.get_mut(&"web".into()).unwrap().resources.insert("log".into(), log);
+    propose(&cluster, &kiki(), Command::SetConfig { config }).await;
+    let good_logs = |state: &State| state.volumes.get(&VolumeName::from("log")).map(|it| it.value.good.len());
+    cluster.until("the log is mirrored", |state| good_logs(state) == Some(2)).await;
+
+    cluster.disks().fail_disk(&lala(), VOLUME);
+    until_good(&cluster, &["kiki"]).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    let is_log_open = |state: &State| state.volumes[&VolumeName::from("log")].value.owner == Some(kiki());
+    assert!(is_log_open(&cluster.newest()) && cluster.disks().devices("log").is_empty());
+    cluster.disks().recover_disk(&lala(), VOLUME);
+    cluster.node(&lala()).unwrap().mirrors().repair_replica(&VOLUME.into()).await.unwrap();
+    serves_again(&cluster, &client).await;
+}
