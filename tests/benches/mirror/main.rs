@@ -12,7 +12,7 @@
 //! - `MIRROR_BENCH_RESYNC_GIB=20`: the size of a sparse volume that gets a 1% resync and then a full one.
 //!
 //! The part `device` runs real servers, and needs root, fio, strace, 14 GiB and about 18 minutes. `TASUKI_PROGRAM` names
-//! its binary. In the other parts, both servers are threads of this process. They use gRPC with mutual TLS over
+//! its binary. So does the part `three`, for about four minutes. In the other parts, both servers are threads of this process. They use gRPC with mutual TLS over
 //! loopback, as a cluster does; a separate line shows plain TCP.
 #![allow(clippy::unwrap_used)]
 
@@ -37,6 +37,7 @@ use self::table::Table;
 const SIZE: u64 = 1 << 30;
 const BLOCK: usize = 4096;
 const DEVICE: &str = "device";
+const THREE_REPLICAS: &str = "three replicas";
 const STREAM_LEVEL: &str = "4 KiB write and flush, one after the other";
 const RESYNC: &str = "resync";
 const PACKED: &str = "compression of a resync, half of the data random";
@@ -61,6 +62,9 @@ fn main() {
     );
     if bench.wants(DEVICE) {
         bench.device().unwrap_or_else(|error| panic!("{error}"));
+    }
+    if bench.wants(THREE_REPLICAS) {
+        bench.three_replicas().unwrap_or_else(|error| panic!("{error}"));
     }
     if bench.wants(STREAM_LEVEL) {
         bench.stream_level();

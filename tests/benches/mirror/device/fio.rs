@@ -16,6 +16,10 @@ pub struct Workload {
 
 pub const COMMIT: Workload =
     Workload { title: "4 KiB write + fsync", options: "--time_based --rw=randwrite --fsync=1" };
+pub const CONCURRENT_COMMITS: Workload = Workload {
+    title: "32 writers, each with fsync",
+    options: "--time_based --rw=randwrite --fsync=1 --numjobs=32",
+};
 pub const READ: Workload = Workload { title: "4 KiB cold read", options: "--time_based --rw=randread" };
 pub const READ_BESIDE_COMMITS: Workload = Workload {
     title: "4 KiB cold read beside a committing writer",
@@ -31,10 +35,7 @@ pub const APPEND: Workload = Workload {
 pub const DENSE: [Workload; 8] = [
     COMMIT,
     APPEND,
-    Workload {
-        title: "32 writers, each with fsync",
-        options: "--time_based --rw=randwrite --fsync=1 --numjobs=32",
-    },
+    CONCURRENT_COMMITS,
     Workload {
         title: "4 KiB write, depth 32",
         options: "--time_based --rw=randwrite --ioengine=libaio --iodepth=32",

@@ -11,6 +11,7 @@ mod loop_device;
 mod pgbench;
 mod rounds;
 mod threads;
+mod three_replicas;
 
 use std::{
     fs::{self, File},
@@ -39,9 +40,7 @@ const SPARSE_SIZE: u64 = 2 << 40;
 
 impl Bench {
     pub fn device(&self) -> io::Result<()> {
-        let missing =
-            || ["fio", "strace"].into_iter().find(|it| !has(it)).map(|it| format!("{it} is not installed"));
-        if let Some(why) = MirroredCluster::impossible().or_else(missing) {
+        if let Some(why) = impossible() {
             println!("through the block device: skipped, because {why}\n");
             return Ok(());
         }
@@ -155,6 +154,12 @@ impl Bench {
         }
         .print_rates(&fio::SPARSE, self.time)
     }
+}
+
+fn impossible() -> Option<String> {
+    let missing =
+        || ["fio", "strace"].into_iter().find(|it| !has(it)).map(|it| format!("{it} is not installed"));
+    MirroredCluster::impossible().or_else(missing)
 }
 
 /// A mirror that has dropped its secondary is faster, and must not be reported.
