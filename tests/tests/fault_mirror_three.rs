@@ -184,7 +184,8 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
 
     // The secondary has no drive yet, for longer than `start_timeout`.
     create_area(0);
-    disk.push("min_replicas = 2\npeer_timeout = \"2s\"\nstart_timeout = \"3s\"").unwrap();
+    let keys = "min_replicas = 2\npeer_timeout = \"2s\"\nstart_timeout = \"3s\"";
+    disk.push(keys).unwrap();
     let epoch = await_waiting_start();
     std::thread::sleep(Duration::from_secs(4));
     assert_eq!(await_waiting_start(), epoch, "the start has failed, and was repeated");
@@ -197,6 +198,16 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
     let stop =
         succeeded(&cluster.tasuki(0, &["server", "shutdown", NAMES[1]]).unwrap()).unwrap_err().to_string();
     assert!(stop.contains("raw-group"), "{stop}");
+
+    let (file, other_drive) =
+        (areas.path().join("new.toml"), disk.section(keys).replace("raw-lala.", "new-lala."));
+    fs::write(&file, cluster.config() + &other_drive).unwrap();
+    let push =
+        succeeded(&cluster.tasuki(0, &["config", "push", &file.to_string_lossy()]).unwrap()).unwrap_err();
+    assert!(push.to_string().contains("TSK-1662"), "{push}");
+    let plan = cluster.tasuki(0, &["plan", "--server-down", NAMES[1]]).unwrap().stdout;
+    let plan = String::from_utf8_lossy(&plan);
+    assert!(plan.contains("fewer replicas than min_replicas"), "{plan}");
 
     cluster.power_off(1).unwrap();
     let alone = write("alone").unwrap_err().to_string();

@@ -91,6 +91,7 @@ fn min_replicas_is_a_key_of_mirrored_disks_that_have_as_many_replicas() {
 
     for (text, expected) in [
         (with_disk("min_replicas = 3"), "could never acknowledge a write"),
+        (with_disk("min_replicas = 2\nautomatic = false"), "would wait for ever"),
         (with_disk("min_replicas = 0"), "min_replicas"),
         (file("min_replicas = 2"), "min_replicas"),
     ] {

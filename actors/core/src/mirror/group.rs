@@ -135,8 +135,8 @@ fn owner_awaits_replicas(state: &State, group: &GroupName) -> bool {
 }
 
 /// Whether the source may open the volume now. That would outdate an up-to-date replica whose server is down,
-/// interrupt a force, which takes one command for each volume, and overwrite an area during maintenance. A start that
-/// waits for replicas is about to outdate such a replica anyway.
+/// interrupt a force, which takes one command for each volume, and overwrite an area during maintenance. For a start that
+/// waits for replicas, the opening outdates only those that the start itself would outdate.
 #[must_use]
 pub fn may_open_offline(state: &State, volume: &Volume, now: WallTime) -> bool {
     let mut forces =

@@ -84,6 +84,8 @@ pub struct Mirror {
     pub min_replicas: usize,
     /// When `time_shortfall` first saw the present shortfall.
     short_since: Option<Timestamp>,
+    /// This server has failed its I/O because it reached too few peers.
+    was_cut_off: bool,
     volume: Option<(Volume, Revision)>,
     /// The group's owner and epoch.
     owner: Option<(ServerName, Epoch)>,
@@ -117,6 +119,7 @@ impl Mirror {
             changed_devices: BTreeSet::new(),
             min_replicas: 1,
             short_since: None,
+            was_cut_off: false,
             volume: None,
             owner: None,
             tenure: None,
@@ -166,13 +169,10 @@ impl Mirror {
                 self.propose_up_to_date(actions);
                 self.propose_resize(actions);
                 self.attach(actions);
-                self.finish_promotion(actions);
             }
             self.close(actions);
         }
-        if self.timed_shortfall().is_none() {
-            self.short_since = None;
-        }
+        self.forget_past_shortfall();
     }
 
     /// Applies an event, before reconciliation.

@@ -11,7 +11,7 @@ use super::forecast::{Change, ClusterSnapshot, ForecastOutcome, Interruption, si
 use crate::{
     config::{GroupConfig, HeartbeatPath},
     ids::{GroupName, NetworkName, ServerName},
-    internal::rehearsal::Readiness,
+    internal::{min_replicas, rehearsal::Readiness},
     registry::State,
     wording::{Worded, Wording, display_stable, sentence},
 };
@@ -109,6 +109,14 @@ pub fn stranded(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Netwo
     for server in &servers {
         stranded.extend(readiness.lost_with(server).into_iter().cloned());
         if snapshot.state.owned_by(server).next().is_none() {
+            let (state, lost) = (&snapshot.state, BTreeSet::from([server.clone()]));
+            let groups = state.volumes.values().map(|item| &item.value.group);
+            let is_running = |group: &&GroupName| {
+                state.groups.get(*group).is_some_and(|it| it.ownership.value.owner.is_some())
+            };
+            stranded.extend(
+                groups.filter(is_running).filter(|it| min_replicas::stays_down(state, it, &lost)).cloned(),
+            );
             continue;
         }
         // Make the survivors the voters, so that quorum is kept.

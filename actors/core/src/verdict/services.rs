@@ -8,6 +8,7 @@ use super::EvidenceKind;
 use crate::{
     config::{Automatic, Cardinality, DependencyTarget, Exclusive, GroupConfig, StartKind, TieBreak},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
+    internal::min_replicas,
     registry::{
         State,
         state::{GroupEntry, MonitorEntry},
@@ -127,7 +128,7 @@ impl State {
             };
             let is_one_of_several =
                 config.instance.as_ref().is_some_and(|of| self.instances_of(&of.resource).nth(1).is_some());
-            config.servers.len() > 1
+            config.servers.len() > min_replicas::of_group(self, config)
                 && config.failover == Automatic::Auto
                 && config.exclusive == Exclusive::No
                 && config.pools.is_empty()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tasuki_core::{
-    config::{ClusterConfig, GroupConfig, MonitorKind, RecoveryTarget},
+    config::{ClusterConfig, GroupConfig, MonitorKind, RecoveryTarget, ResourceKind},
     group::order::GroupOrder,
     ids::ResourceName,
     internal::non_critical::may_be_non_critical,
@@ -71,6 +71,16 @@ pub(crate) fn check(reading: &Reading, spans: &KeySpans, config: &ClusterConfig)
                 .found(format!("`min_replicas = {needed}`"))
                 .expected(format!("at most the number of servers in its group, which is {replicas}"))
                 .remedy("lower `min_replicas`, or add a server to the group");
+        }
+        let mut members = group_of(name).into_iter().flat_map(|group| &group.resources);
+        if let Some((manual, _)) =
+            members.find(|(_, it)| matches!(&it.kind, ResourceKind::MirrorDisk(disk) if !disk.automatic))
+        {
+            reading
+                .report(Code::BadValue, span, format!("a start would wait for ever for a resync of {manual}"))
+                .found(format!("`min_replicas = {needed}`, and `automatic = false` in the same group"))
+                .expected("automatic resyncs, because even a failover needs one")
+                .remedy("remove one of the two");
         }
     }
     for (name, span) in &spans.check_retries {

@@ -1,5 +1,6 @@
 //! Writes and flushes wait while fewer than `min_replicas` replicas are in sync (R63).
 
+use tasuki_core::config::Acknowledge;
 use tasuki_volume::block::Request;
 use tokio::sync::oneshot;
 
@@ -65,6 +66,31 @@ fn r63_a_flush_waits_only_if_it_covers_a_write() {
         assert!(flushed.try_recv().is_err());
         three.servers[0].volume.set_min_replicas(1);
         flushed.await.unwrap().unwrap();
+    });
+}
+
+#[test]
+fn r63_no_write_is_acknowledged_ahead_of_a_peer_below_the_minimum() {
+    run(async {
+        let three = Three::new().await;
+        let volume = &three.servers[0].volume;
+        volume.set_min_replicas(3);
+        volume.set_acknowledge(Acknowledge::Flush);
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        three.drop_peer(0, 1).await;
+        // The remaining peer answers later than the local disk.
+        let (release, released) = std::sync::mpsc::channel::<()>();
+        let released = std::sync::Mutex::new(released);
+        three.servers[2].data.watch(move |_| {
+            let _ends_when_the_sender_is_dropped = released.lock().unwrap().recv();
+            Ok(())
+        });
+        let mut held = begin_write(&handle, EXTENT, block(2)).await;
+        settle(&three, &handle, 1).await;
+        assert!(held.try_recv().is_err());
+        drop(release);
+        three.resync(0, 1, 1).await;
+        held.await.unwrap().unwrap();
     });
 }
 

@@ -66,6 +66,17 @@ async fn r63_a_pair_stops_without_its_secondary_and_returns_with_it() {
     serves_again(&cluster, &client).await;
 }
 
+/// Such a replica is not opened while the registry relies on it (R50).
+#[tokio::test(start_paused = true)]
+async fn r63_a_secondary_that_returns_with_a_blank_drive_is_resynced() {
+    let (cluster, client) = served_with_minimum(2).await;
+    cluster.kill_machine(&lala()).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    cluster.disks().replace_disk(&lala(), VOLUME);
+    cluster.boot(&lala()).await;
+    serves_again(&cluster, &client).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn r63_an_outage_shorter_than_the_peer_timeout_restarts_nothing() {
     let (cluster, client) = served_with_minimum(2).await;
@@ -132,7 +143,10 @@ async fn r63_a_primary_that_is_cut_off_leaves_the_group_to_the_others() {
     let has_moved = |state: &State| volume(state).is_some_and(|it| it.opened_by != Some(kiki()));
     assert_no_progress(&client, Duration::from_secs(10)).await;
     cluster.until("another server has opened the volume", has_moved).await;
-    assert_no_progress(&client, LONG_OUTAGE).await;
+    // That server is cut off too. It waits, instead of using up the group's failovers.
+    let epoch = volume(&cluster.newest()).unwrap().epoch;
+    assert_no_progress(&client, 3 * LONG_OUTAGE).await;
+    assert_eq!(volume(&cluster.newest()).unwrap().epoch, epoch);
     cluster.heal();
     serves_again(&cluster, &client).await;
 }
@@ -161,6 +175,15 @@ async fn r63_a_restart_of_the_node_neither_releases_a_held_write_nor_leaves_it_h
     };
     tokio::join!(restart, assert_no_progress(&client, LONG_OUTAGE));
     assert!(problem(&cluster).contains("the start waits"), "{}", problem(&cluster));
+
+    // A start that waits has no device, which a new node would take for one in use.
+    assert_eq!(cluster.disks().devices(VOLUME), []);
+    let starts = cluster.machine(&kiki()).starts();
+    cluster.kill_node(&kiki()).await;
+    cluster.boot(&kiki()).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert!(problem(&cluster).contains("the start waits"), "{}", problem(&cluster));
+    assert_eq!(cluster.machine(&kiki()).starts(), starts);
 }
 
 /// The disks of a group are only resynced together (R51), and this one starts after the disk that waits.

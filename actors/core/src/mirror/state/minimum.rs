@@ -5,9 +5,10 @@
 //!
 //! | situation | decision |
 //! |---|---|
-//! | too few peers are connected | The others are not outdated, so that one of them can take over |
+//! | too few peers are connected | The others are not outdated, so that one of them can take over. But a start that waits outdates a peer whose server is up, because that replica may need a rebuild |
 //! | the device is in use | Its I/O fails after `peer_timeout`, and the group is recovered |
-//! | the volume is being opened | The promotion waits. It fails only if other servers could serve without this one |
+//! | the volume is being opened | The promotion waits, as a primary without a device |
+//! | the same, after this server was cut off while it served | The promotion fails if other servers could serve, so that the group moves. The next owner waits, so an outage of the whole network does not use up the group's failovers |
 
 use std::{fmt, time::Duration};
 
@@ -50,12 +51,14 @@ impl Mirror {
     #[doc(hidden)]
     pub fn time_shortfall(&mut self, now: Timestamp, peer_timeout: Duration) -> Vec<Action> {
         let mut actions = Vec::new();
-        let Some(shortfall) = self.timed_shortfall() else {
-            self.short_since = None;
-            return actions;
-        };
-        let timeout = if peer_timeout.is_zero() { DEFAULT_TIMEOUT } else { peer_timeout };
-        if now.since(*self.short_since.get_or_insert(now)) < timeout {
+        let Some(shortfall) = self.shortfall() else { return actions };
+        if shortfall.is_in_use {
+            let timeout = if peer_timeout.is_zero() { DEFAULT_TIMEOUT } else { peer_timeout };
+            if now.since(*self.short_since.get_or_insert(now)) < timeout {
+                return actions;
+            }
+            self.was_cut_off = self.reaches_too_few();
+        } else if !self.must_give_way() {
             return actions;
         }
         if let Some(tenure) = self.tenure.as_mut().filter(|tenure| !tenure.promoted) {
@@ -68,21 +71,43 @@ impl Mirror {
         actions
     }
 
-    /// The shortfall, unless it may last for any time.
-    pub(super) fn timed_shortfall(&self) -> Option<Shortfall> {
-        self.shortfall().filter(|shortfall| shortfall.is_in_use || self.others_could_serve())
+    /// Forgets a shortfall that has ended, and that this server was cut off once another owns the group.
+    pub(super) fn forget_past_shortfall(&mut self) {
+        if self.shortfall().is_none() {
+            self.short_since = None;
+            self.was_cut_off &= !self.is_serving();
+        }
+        self.was_cut_off &= self.owner.as_ref().is_none_or(|(owner, _)| *owner == self.rules.me);
     }
 
-    /// Whether this server is cut off from peers that are up, and enough of them to run the group.
-    fn others_could_serve(&self) -> bool {
-        let up = &self.rules.peers - &self.away;
-        self.reaches_too_few() && up.len() >= self.min_replicas && up.iter().any(|peer| self.stays_good(peer))
+    /// Whether the resource must not get the device yet.
+    pub(super) fn awaits_replicas(&self) -> bool {
+        self.shortfall().is_some_and(|shortfall| !shortfall.is_in_use)
+    }
+
+    /// Whether `Attach` must only make the data path the primary, so that it can resync. Another `Attach` follows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn withholds_device(&self) -> bool {
+        self.tenure.as_ref().is_some_and(|tenure| tenure.withholds_device)
+    }
+
+    fn must_give_way(&self) -> bool {
+        self.may_give_way()
+            && self.tenure.as_ref().is_some_and(|tenure| tenure.waited)
+            && self.rules.peers.difference(&self.away).any(|peer| self.stays_good(peer))
+    }
+
+    /// Whether this server was cut off, and enough of its peers are up to run the group without it.
+    fn may_give_way(&self) -> bool {
+        self.was_cut_off && self.rules.peers.difference(&self.away).count() >= self.min_replicas
     }
 
     /// Whether an unreachable peer stays up to date, because no write could be acknowledged without it anyway.
     pub(super) fn stays_good(&self, name: &ServerName) -> bool {
         let peer = self.peers.get(name).filter(|_| self.reaches_too_few() && self.may_be_good(name));
         peer.is_some_and(|peer| matches!(peer.stream, Stream::Calling) && !peer.is_unfit())
+            && (!self.awaits_replicas() || self.away.contains(name) || self.may_give_way())
     }
 
     /// Whether the minimum can be met without the peers that are known to be down.

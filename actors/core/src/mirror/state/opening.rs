@@ -28,6 +28,8 @@ pub(super) struct Tenure {
     pub device: Device,
     /// An earlier node's device is in use, although `device` does not say so yet (R46).
     pub inherits_device: bool,
+    /// The data path is the primary without a device, until `min_replicas` replicas are in sync (R63).
+    pub withholds_device: bool,
     /// `Promoted` was emitted.
     pub promoted: bool,
     /// I/O is failing, and only closing remains.
@@ -63,6 +65,7 @@ impl Tenure {
             waited: false,
             device: Device::None,
             inherits_device: false,
+            withholds_device: false,
             promoted: false,
             failing: false,
             ends: None,
@@ -285,9 +288,11 @@ impl Mirror {
         if has_unknown_replicas || !self.peers.iter().all(settled) {
             return;
         }
+        let must_wait = self.awaits_replicas();
         let Some(tenure) = &mut self.tenure else { return };
-        if tenure.device == Device::None && tenure.ends.is_none() {
-            tenure.device = Device::Asked;
+        let has_waited = tenure.device == Device::There && tenure.withholds_device && !must_wait;
+        if (tenure.device == Device::None || has_waited) && tenure.ends.is_none() {
+            (tenure.device, tenure.withholds_device) = (Device::Asked, must_wait);
             actions.push(Action::Attach);
         }
     }
@@ -296,19 +301,8 @@ impl Mirror {
         let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::Asked) else {
             return;
         };
-        tenure.device = Device::There;
-        self.finish_promotion(actions);
-        if let Some(tenure) = &mut self.tenure {
-            tenure.inherits_device = false;
-        }
-    }
-
-    /// Hands the device to the resource. A device that is not in use yet first waits for enough replicas (R63).
-    pub(super) fn finish_promotion(&mut self, actions: &mut Vec<Action>) {
-        let must_wait = self.shortfall().is_some_and(|shortfall| !shortfall.is_in_use);
-        if let Some(tenure) = self.tenure.as_mut().filter(|tenure| tenure.device == Device::There)
-            && !(must_wait || tenure.promoted || tenure.ends.is_some())
-        {
+        (tenure.device, tenure.inherits_device) = (Device::There, false);
+        if tenure.ends.is_none() && !tenure.withholds_device {
             tenure.promoted = true;
             actions.push(Action::Promoted(Ok(())));
         }

@@ -16,7 +16,7 @@ use crate::{
     config::{GroupConfig, instances::resource_of},
     ids::{GroupName, ServerName},
     internal::{
-        logical_slots, min_replicas::lacks_replicas, non_critical::unstoppable_members, rehearsal::Readiness,
+        logical_slots, min_replicas, non_critical::unstoppable_members, rehearsal::Readiness,
         replica_sets::are_in_majority,
     },
     placement::{board::Board, constraint::Rejection},
@@ -268,7 +268,7 @@ impl<'a> Trial<'a> {
         let (before, after) = (&self.snapshot.state, &self.end.state);
         self.end.online.keys().filter_map(|group| {
             let server = before.groups.get(group)?.ownership.value.owner.clone()?;
-            (lacks_replicas(after, group) && !lacks_replicas(before, group))
+            min_replicas::falls_below(before, after, group)
                 .then(|| Hazard::Stops { group: group.clone(), server })
         })
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{GroupName, ResourceName, ServerName},
-    internal::min_replicas::lacks_servers,
+    internal::min_replicas,
     registry::{
         State,
         state::{GroupEntry, GroupState},
@@ -59,7 +59,7 @@ pub(super) fn phase(group: &GroupName, state: &State, silent: &BTreeSet<ServerNa
         return Some(Phase::Waiting);
     };
     let missing = state.lacking.get(group).filter(|missing| missing.value.epoch == ownership.epoch);
-    if missing.is_some() || lacks_servers(state, group, |server| silent.contains(server)) {
+    if missing.is_some() || min_replicas::stays_down(state, group, silent) {
         // Its resources may all be running, but clients cannot reach them, or its writes are blocked.
         return Some(if ownership.release.is_some() { Phase::Stopping } else { Phase::Waiting });
     }

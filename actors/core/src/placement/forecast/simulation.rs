@@ -444,10 +444,7 @@ impl<'a> Simulation<'a> {
 
     fn finish(mut self, ended: ForecastOutcome) -> SimulationEnd {
         self.record_postponed_failbacks();
-        // A group with `min_replicas` also depends on servers that do not run it.
-        let with_disks: BTreeSet<_> =
-            self.state.volumes.values().map(|item| item.value.group.clone()).collect();
-        with_disks.iter().for_each(|group| self.update_outage(group));
+        self.record_missing_replicas();
         for step in blocked_starts(&self.state, &self.silent) {
             self.record_step(step, None);
         }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tasuki_core::{
     ids::Revision,
-    mirror::state::{Action, Event, Note, Outcome, PromoteError, Wake},
+    mirror::state::{Action, Event, Mirror, Note, Outcome, PromoteError, Wake},
     registry::{Author, Command, Key, mirror::VolumeCommand},
 };
 
@@ -45,7 +45,10 @@ impl State {
             }
             Action::PauseResync { peer, rest } => self.send_request(PathRequest::PauseResync { peer, rest }),
             Action::StopResync { peer } => self.send_request(PathRequest::StopResync { peer }),
-            Action::Attach if self.offline_epoch.is_some() => {
+            Action::Attach
+                if self.offline_epoch.is_some()
+                    || self.machine.as_ref().is_some_and(Mirror::withholds_device) =>
+            {
                 self.send_request(PathRequest::BecomePrimary(self.epoch))
             }
             Action::Attach => self.send_request(PathRequest::Attach(self.epoch)),

@@ -130,6 +130,7 @@ impl Engine {
             && flight.own == OwnLeg::Done
             && self.has_own_disk()
             && self.can_serve()
+            && self.has_enough_replicas()
             && let Some(client) = flight.client.as_ref().and_then(|client| client.take())
         {
             flight.is_ahead = true;

@@ -4,11 +4,12 @@ use std::{collections::BTreeSet, mem, time::Duration};
 
 use super::{Simulation, StepKind, millis};
 use crate::{
+    internal::min_replicas,
     placement::{
         plan::{Decision, Input},
         wait::Wait,
     },
-    wording::Worded,
+    wording::{Worded, sentence},
 };
 
 impl Simulation<'_> {
@@ -47,6 +48,21 @@ impl Simulation<'_> {
     pub(super) fn record_postponed_failbacks(&mut self) {
         for wait in mem::take(&mut self.waits).iter().filter(|wait| !wait.is_for_slot()) {
             self.record_wait(wait);
+        }
+    }
+
+    /// A group with `min_replicas` also depends on servers that do not run it.
+    pub(super) fn record_missing_replicas(&mut self) {
+        let owned = self.state.groups.iter().filter(|(_, entry)| entry.ownership.value.owner.is_some());
+        let waiting = owned.filter(|(group, _)| min_replicas::stays_down(&self.state, group, &self.silent));
+        for group in waiting.map(|(group, _)| group.clone()).collect::<Vec<_>>() {
+            self.update_outage(&group);
+            let what = sentence!(
+                self.wording,
+                "{group} cannot serve: it has fewer replicas than min_replicas",
+                group
+            );
+            self.record_step(StepKind::Asked { what }, None);
         }
     }
 
