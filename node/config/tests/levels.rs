@@ -76,5 +76,6 @@ fn the_level_in_a_table_is_the_level_that_the_registry_requires() {
             }
         }
     }
-    assert_eq!(unverified, ["on_degraded"], "an `ip` monitor lacks this key");
+    // `recovery_keys.rs` checks the level of `min_replicas`.
+    assert_eq!(unverified, ["on_degraded", "min_replicas"], "an `ip` monitor and a program lack these keys");
 }

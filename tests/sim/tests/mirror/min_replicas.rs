@@ -92,13 +92,16 @@ async fn r63_an_outage_shorter_than_the_peer_timeout_restarts_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn r63_a_resync_that_outlasts_the_timeout_holds_the_writes_and_then_the_start() {
-    let (cluster, client) = served_with_minimum(2).await;
+    let (cluster, client) = served().await;
+    cluster.until("the newest level", |state| state.level() == KNOWN).await;
     let wish = |request| cluster.node(&kiki()).unwrap().mirrors().wish(&VOLUME.into(), request).unwrap();
     wish(ResyncRequest::Pause);
     cluster.cut_network("inter");
-    assert_no_progress(&client, DETECT).await;
-    cluster.heal();
     until_good(&cluster, &["kiki"]).await;
+    client.await_progress().await;
+    cluster.heal();
+    propose(&cluster, &kiki(), Command::SetConfig { config: with_minimum(2, 2) }).await;
+    tokio::time::sleep(DETECT).await; // in which the data path gets the new minimum
     assert_no_progress(&client, LONG_OUTAGE).await;
     assert!(problem(&cluster).contains("the start waits"));
     wish(ResyncRequest::Resume);
