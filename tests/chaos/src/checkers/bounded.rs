@@ -21,7 +21,10 @@ const FEWEST_SAMPLES: usize = 8;
 fn tolerance(measure: Measure) -> u64 {
     match measure {
         Measure::MemoryKib => 4 << 10,
-        Measure::Descriptors | Measure::Threads => 4,
+        Measure::Descriptors => 4,
+        // After a burst of work, a node's blocking pool keeps up to 13 idle threads for ten seconds. A finding needs two
+        // steps, which together must exceed that.
+        Measure::Threads => 7,
         Measure::LoopDevices => 0,
         Measure::LogKib => 1 << 10,
     }
@@ -58,10 +61,14 @@ mod tests {
     use super::{super::example::Example, *};
 
     fn descriptors(amounts: [u64; 8]) -> Vec<&'static str> {
+        findings(Measure::Descriptors, amounts)
+    }
+
+    fn findings(measure: Measure, amounts: [u64; 8]) -> Vec<&'static str> {
         let mut example = Example::new();
         for amount in amounts {
             let (server, holder) = ("kiki".to_owned(), "node@1".to_owned());
-            example.event(Event::Usage(Usage { server, holder, measure: Measure::Descriptors, amount }));
+            example.event(Event::Usage(Usage { server, holder, measure, amount }));
         }
         example.violations(&CHECKER)
     }
@@ -71,5 +78,11 @@ mod tests {
         assert_eq!(descriptors([40, 43, 46, 49, 52, 55, 58, 61]), ["keeps-growing"]);
         assert_eq!(descriptors([20, 30, 40, 50, 60, 60, 61, 60]), [""; 0]);
         assert_eq!(descriptors([40, 40, 40, 40, 40, 60, 40, 90]), [""; 0]);
+    }
+
+    #[test]
+    fn a_blocking_pool_that_fills_is_no_leak_of_threads() {
+        assert_eq!(findings(Measure::Threads, [38, 28, 29, 38, 34, 38, 39, 41]), [""; 0]);
+        assert_eq!(findings(Measure::Threads, [28, 32, 36, 40, 44, 48, 52, 56]), ["keeps-growing"]);
     }
 }
