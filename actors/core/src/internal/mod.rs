@@ -29,6 +29,7 @@ pub mod removal;
 pub mod replica_requests;
 pub mod replica_sets;
 pub mod replica_tasks;
+pub mod resource_checks;
 pub mod room_for_copy;
 pub mod standby_cluster;
 pub mod survivor;

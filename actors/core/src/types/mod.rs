@@ -49,7 +49,7 @@ mod program;
 mod promoted;
 mod route;
 mod script;
-mod systemd;
+pub(crate) mod systemd;
 pub mod unit;
 mod vip;
 

@@ -57,16 +57,19 @@ pub(super) const TYPE: ResourceType = ResourceType {
 };
 
 fn check(given: &ValidationContext<'_>) -> Vec<Fault> {
+    check_unit(given, true)
+}
+
+/// Unless another resource may name the same unit, the search for conflicts is left out, which reads all resources.
+pub(crate) fn check_unit(given: &ValidationContext<'_>, may_be_shared: bool) -> Vec<Fault> {
     let servers = servers_of(given);
     let all = std::iter::once(given.typed.text("unit").to_owned())
         .chain(servers.iter().map(|server| given.typed.on(server).text("unit").to_owned()));
     let mut names: Vec<String> = all.collect();
     names.dedup();
     let misnamed = names.iter().find_map(|unit| check_unit_name(given, unit));
-    [misnamed, check_conflicts(given, &servers), check_cardinality(given), check_quorum_loss(given)]
-        .into_iter()
-        .flatten()
-        .collect()
+    let conflict = may_be_shared.then(|| check_conflicts(given, &servers)).flatten();
+    [misnamed, conflict, check_cardinality(given), check_quorum_loss(given)].into_iter().flatten().collect()
 }
 
 /// The servers that may run the resource. The group of a standalone one is that of a single instance.

@@ -7,6 +7,7 @@ use tasuki_core::{
         ClusterConfig, GroupConfig, ResourceConfig, ResourceDefinition, ResourceKind, instances::units,
     },
     ids::ResourceName,
+    internal::resource_checks::ResourceChecks,
     types::{
         END_POINTS_FILE, END_POINTS_RELOAD, END_POINTS_TEMPLATE, Fault, NETWORK, SYSTEMD, ValidationContext,
         address_faults, end_points_faults,
@@ -116,10 +117,11 @@ fn faults(config: &ClusterConfig) -> Vec<(ResourceName, Fault)> {
     };
     let groups = config.groups.values().chain(instances.values().filter(is_first));
     let members = groups.flat_map(|group| group.resources.iter().map(move |one| (group, one)));
+    let checks = ResourceChecks::of(config);
     for (group, (name, resource)) in members {
         let ResourceKind::Typed(typed) = &resource.kind else { continue };
         let Some(of) = resource.kind.resource_type() else { continue };
-        let faults = (of.check)(&ValidationContext { config, group, name, typed });
+        let faults = checks.faults(of, &ValidationContext { config, group, name, typed });
         found.extend(faults.into_iter().map(|fault| (name.clone(), fault)));
     }
     found

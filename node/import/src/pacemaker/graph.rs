@@ -22,7 +22,7 @@ impl Graph {
     }
 
     pub(super) fn follows(&self, later: Item, earlier: Item) -> bool {
-        self.before([later])[earlier.0]
+        self.before([later]).contains(&earlier)
     }
 
     /// What an item comes after, without those that the others imply.
@@ -33,12 +33,12 @@ impl Graph {
     /// Those of the items that none of the others comes after.
     pub(super) fn last_of(&self, items: &BTreeSet<Item>) -> Vec<Item> {
         let implied = self.before(items.iter().copied());
-        items.iter().copied().filter(|item| !implied[item.0]).collect()
+        items.difference(&implied).copied().collect()
     }
 
     /// Greater than that of anything that the item comes after.
     pub(super) fn depth(&self, item: Item) -> usize {
-        self.before([item]).into_iter().filter(|is_before| *is_before).count()
+        self.before([item]).len()
     }
 
     /// Takes an item out of the order. What came after it now comes after its predecessors.
@@ -51,13 +51,13 @@ impl Graph {
         }
     }
 
-    /// For every item, whether one of `items` comes after it.
-    fn before(&self, items: impl IntoIterator<Item = Item>) -> Vec<bool> {
-        let mut found = vec![false; self.0.len()];
+    /// The items that one of `items` comes after.
+    fn before(&self, items: impl IntoIterator<Item = Item>) -> BTreeSet<Item> {
+        let mut found = BTreeSet::new();
         let mut open: Vec<Item> = items.into_iter().collect();
         while let Some(item) = open.pop() {
             for earlier in &self.0[item.0] {
-                if !std::mem::replace(&mut found[earlier.0], true) {
+                if found.insert(*earlier) {
                     open.push(*earlier);
                 }
             }

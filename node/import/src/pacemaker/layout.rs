@@ -215,6 +215,8 @@ fn merge(
     model: &mut Model,
 ) -> Vec<Vec<Item>> {
     let mut labels: BTreeMap<Item, Item> = resources.items().into_iter().map(|item| (item, item)).collect();
+    let mut units: BTreeMap<Item, BTreeSet<Item>> =
+        labels.keys().map(|item| (*item, [*item].into())).collect();
     for relation in relations {
         let Bond::With(score @ 1..) = relation.bond else { continue };
         let (dependent, target) = (relation.dependent, relation.target);
@@ -236,15 +238,10 @@ fn merge(
         if let (Some(&one), Some(&other)) = (labels.get(&dependent), labels.get(&target))
             && one != other
         {
-            labels
-                .values_mut()
-                .filter(|label| **label == one.max(other))
-                .for_each(|label| *label = one.min(other));
+            let moved = units.remove(&one.max(other)).unwrap_or_default();
+            labels.extend(moved.iter().map(|item| (*item, one.min(other))));
+            units.entry(one.min(other)).or_default().extend(moved);
         }
     }
-    let mut units: BTreeMap<Item, Vec<Item>> = BTreeMap::new();
-    for (item, label) in labels {
-        units.entry(label).or_default().push(item);
-    }
-    units.into_values().collect()
+    units.into_values().map(Vec::from_iter).collect()
 }

@@ -13,7 +13,7 @@ use super::{
     fencing::SharedMount,
     layout::{Layout, Unit},
     locations::Place,
-    resources::{Form, Item, Resources},
+    resources::{Form, Group, Item, Resources},
     values::add,
 };
 use crate::{Kind, Location, Model, Section};
@@ -35,14 +35,23 @@ pub(super) struct Plan<'p, 'a> {
 /// The resources that each item becomes: several for DRBD with several volumes.
 type Names = BTreeMap<Item, Vec<String>>;
 
+/// What each group needs to know of all groups.
+struct AllGroups<'p> {
+    count: usize,
+    /// At most 0.
+    lowest_priority: i32,
+    /// The largest Pacemaker group of each unit that has one.
+    largest: BTreeMap<Item, &'p Group<'p>>,
+}
+
 impl Plan<'_, '_> {
     /// Returns the mounts that need fencing.
     pub(super) fn write(&self, model: &mut Model) -> Vec<SharedMount> {
-        let names = self.names(model);
+        let (names, all) = (self.names(model), self.all_groups());
         let mut mounts = Vec::new();
         for (key, unit) in &self.layout.units {
             match unit.is_group {
-                true => mounts.extend(self.group(*key, unit, &names, model)),
+                true => mounts.extend(self.group(*key, unit, &names, &all, model)),
                 false => self.standalone(*key, unit, &names, model),
             }
         }
@@ -96,15 +105,22 @@ impl Plan<'_, '_> {
         names
     }
 
+    fn all_groups(&self) -> AllGroups<'_> {
+        let mut colocated: Vec<_> = self.resources.groups.iter().filter(|group| group.colocated).collect();
+        colocated.sort_by_key(|group| group.members.len());
+        let mut largest = BTreeMap::new();
+        for group in colocated {
+            let units = group.members.clone().filter_map(|member| self.layout.unit_of(Item::of(member)));
+            largest.extend(units.map(|unit| (unit, group)));
+        }
+        let units = || self.layout.units.values().filter(|unit| unit.is_group);
+        let lowest_priority = units().map(|unit| self.highest_priority(unit)).fold(0, i32::min);
+        AllGroups { count: units().count(), lowest_priority, largest }
+    }
+
     /// That of its largest Pacemaker group, or else one after a role or a service.
-    fn group_name(&self, key: Item, unit: &Unit, model: &mut Model) -> String {
-        let is_here = |member: usize| self.layout.unit_of(Item::of(member)) == Some(key);
-        let groups = self
-            .resources
-            .groups
-            .iter()
-            .filter(|group| group.colocated && group.members.clone().any(is_here));
-        if let Some(group) = groups.max_by_key(|group| group.members.len()) {
+    fn group_name(&self, key: Item, unit: &Unit, all: &AllGroups<'_>, model: &mut Model) -> String {
+        if let Some(group) = all.largest.get(&key) {
             return model.new_name(Kind::Group, group.id);
         }
         let rank = |item: &Item| (item.is_role(), self.layout.order.depth(*item));
@@ -112,15 +128,21 @@ impl Plan<'_, '_> {
         model.new_name(Kind::Group, &format!("{}-group", self.resources.get(main).id))
     }
 
-    fn group(&self, key: Item, unit: &Unit, names: &Names, model: &mut Model) -> Vec<SharedMount> {
-        let (name, place, at) = (self.group_name(key, unit, model), &self.locations[&key], self.at(key));
+    fn group(
+        &self,
+        key: Item,
+        unit: &Unit,
+        names: &Names,
+        all: &AllGroups<'_>,
+        model: &mut Model,
+    ) -> Vec<SharedMount> {
+        let (name, place, at) = (self.group_name(key, unit, all, model), &self.locations[&key], self.at(key));
         let mut group = Section::new("[[group]]").origin(&at).with("name", name.as_str());
         let servers = self.servers(key, unit, &name, &mut group, model);
         let stickiness =
             unit.items.iter().fold(0, |sum, item| add(sum, self.resources.get(*item).stickiness));
-        let groups = self.layout.units.values().filter(|unit| unit.is_group).count();
         // Pacemaker spreads what has no preference. A mirror must first open on a known server, though.
-        let may_spread = groups > 1 && unit.items.iter().all(|item| !self.disks.disks.contains_key(item));
+        let may_spread = all.count > 1 && unit.items.iter().all(|item| !self.disks.disks.contains_key(item));
         match place.lead(&servers) {
             lead if lead > stickiness.max(0) => group.set("failback", "auto"),
             0 if place.lead(&[servers[0], servers[servers.len() - 1]]) == 0 && may_spread => {
@@ -128,7 +150,8 @@ impl Plan<'_, '_> {
             }
             _ => {}
         }
-        let priority = self.priority(unit);
+        // Tasuki has no negative priorities, so all groups are raised until the lowest has 0.
+        let priority = (self.highest_priority(unit) - all.lowest_priority).min(MAX_PRIORITY);
         if priority > 0 {
             group.set("priority", priority);
         }
@@ -206,12 +229,8 @@ impl Plan<'_, '_> {
         mounts
     }
 
-    /// The highest priority of a group's members. Tasuki has no negative ones, so all groups are raised until the lowest has 0.
-    fn priority(&self, unit: &Unit) -> i32 {
-        let highest =
-            |unit: &Unit| unit.items.iter().map(|item| self.resources.get(*item).priority).max().unwrap_or(0);
-        let lowest = self.layout.units.values().filter(|unit| unit.is_group).map(highest).fold(0, i32::min);
-        (highest(unit) - lowest).min(MAX_PRIORITY)
+    fn highest_priority(&self, unit: &Unit) -> i32 {
+        unit.items.iter().map(|item| self.resources.get(*item).priority).max().unwrap_or(0)
     }
 
     /// Sets the servers of a group, and returns them. The result is never empty.
