@@ -209,6 +209,7 @@ fn read(text: &str, source: Source, stored: Option<&ClusterConfig>) -> Result<Lo
     // After a serious syntax error, further checks would only report its consequences.
     let whole = syntax::report(&reading, &syntax_errors);
     let draft = whole.then(|| section::read(&reading, &root, stored));
+    let draft = draft.filter(|draft| check::size::check(&reading, draft, stored));
     let mut warnings = Vec::new();
     if let Some(draft) = &draft {
         check::check(&reading, draft);
@@ -222,6 +223,7 @@ fn read(text: &str, source: Source, stored: Option<&ClusterConfig>) -> Result<Lo
     let (source, problems) = reading.into_problems();
     let (noted, mut problems): (Vec<_>, Vec<_>) = problems.into_iter().partition(Problem::is_warning);
     warnings.extend(noted);
+    warnings.iter_mut().chain(&mut problems).for_each(Problem::shorten);
     warnings.sort_by_key(|problem| (problem.line, problem.column));
     problems.sort_by_key(|problem| (problem.line, problem.column));
     if let Some(errors) = ConfigErrors::from_problems(problems) {

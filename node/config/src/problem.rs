@@ -62,7 +62,7 @@ codes! {
     Script = "1016",
     /// Something that this version cannot do.
     NotSupported = "1017",
-    /// Too many servers.
+    /// Too many servers, groups or resources.
     TooManyServers = "1018",
     /// A server without an address on a heartbeat network.
     NoHeartbeatAddress = "1019",
@@ -240,11 +240,39 @@ pub struct Problem {
     pub(crate) is_tolerated: bool,
 }
 
-/// The line, and how much of it to underline.
+/// The line, or the part of it around the problem, and the characters to underline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Excerpt {
-    pub(crate) line: String,
+    line: String,
+    indent: usize,
     pub(crate) width: usize,
+}
+
+impl Excerpt {
+    /// The characters that are shown before the problem, and from its beginning on.
+    const CONTEXT: usize = 200;
+
+    /// `from` is the rest of the line after `before`, and its first `marked_bytes` are the problem.
+    pub(crate) fn new(before: &str, from: &str, marked_bytes: usize) -> Self {
+        let first = before.char_indices().nth_back(Self::CONTEXT - 1).map_or(0, |(at, _)| at);
+        let end = from.char_indices().nth(Self::CONTEXT).map_or(from.len(), |(at, _)| at);
+        let ellipsis = |is_cut: bool| if is_cut { "…" } else { "" };
+        let before = format!("{}{}", ellipsis(first > 0), &before[first..]);
+        Self {
+            line: format!("{before}{}{}", &from[..end], ellipsis(end < from.len())).replace('\t', " "),
+            indent: before.chars().count(),
+            width: from[..marked_bytes.min(end)].chars().count().max(1),
+        }
+    }
+}
+
+/// Removes the middle of a long text, which may quote any amount of the file.
+fn shorten(text: &mut String) {
+    const KEPT_BYTES_AT_EACH_END: usize = 1000;
+    if text.len() > 2 * KEPT_BYTES_AT_EACH_END {
+        let end = text.ceil_char_boundary(text.len() - KEPT_BYTES_AT_EACH_END);
+        text.replace_range(text.floor_char_boundary(KEPT_BYTES_AT_EACH_END)..end, "…");
+    }
 }
 
 impl Problem {
@@ -280,6 +308,11 @@ impl Problem {
         self
     }
 
+    pub(crate) fn shorten(&mut self) {
+        let notes = self.found.iter_mut().chain(&mut self.expected);
+        notes.chain([&mut self.message, &mut self.remedy]).for_each(shorten);
+    }
+
     /// Whether it blocks nothing: its code is a warning, or the cluster's configuration has this error already.
     #[must_use]
     pub fn is_warning(&self) -> bool {
@@ -305,10 +338,10 @@ impl Problem {
             };
             out += &format!("\n{margin}{} {location}", paint("34", "-->"));
         }
-        if let (Some(excerpt), Some(column)) = (&self.excerpt, self.column) {
+        if let Some(excerpt) = &self.excerpt {
             let caret = paint(style, &"^".repeat(excerpt.width));
             out += &format!("\n{margin} {bar}\n{} {bar} {}", paint("34", &number), excerpt.line);
-            out += &format!("\n{margin} {bar} {}{caret}", " ".repeat(column - 1));
+            out += &format!("\n{margin} {bar} {}{caret}", " ".repeat(excerpt.indent));
         }
         let notes = [("found", self.found.as_deref()), ("expected", self.expected.as_deref())];
         let remedy = Some(self.remedy.as_str()).filter(|remedy| !remedy.is_empty());

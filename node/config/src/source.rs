@@ -91,23 +91,13 @@ impl Source {
 
     /// Line and column, both from 1, the column in characters.
     fn locate(&self, span: &Span) -> (usize, usize, Excerpt) {
-        let start = floor_char(&self.text, span.start);
-        let (line_start, whole) = self.whole_line(span);
-        let column = self.text[line_start..start].chars().count() + 1;
-        // A multi-line span is underlined on its first line only.
-        let end =
-            floor_char(&self.text, span.end).clamp(start, line_start + whole.len().max(start - line_start));
-        let width = self.text[start..end].chars().count().max(1);
-        (self.line(span.start), column, Excerpt { line: whole.replace('\t', " "), width })
+        let (line_start, line) = self.whole_line(span);
+        // A span may begin at the end of its line, and is underlined on that line only.
+        let offset = |at: usize| line.floor_char_boundary(at.saturating_sub(line_start));
+        let (before, from) = line.split_at(offset(span.start));
+        let marked_bytes = offset(span.end).saturating_sub(before.len());
+        (self.line(span.start), before.chars().count() + 1, Excerpt::new(before, from, marked_bytes))
     }
-}
-
-fn floor_char(text: &str, at: usize) -> usize {
-    let mut at = at.min(text.len());
-    while !text.is_char_boundary(at) {
-        at -= 1;
-    }
-    at
 }
 
 /// The file being read, and its problems so far. Reading continues after a problem, so that one run reports

@@ -23,6 +23,7 @@ mod reference;
 mod rewrite;
 mod rules;
 mod shadowing;
+mod size;
 mod start_policies;
 mod telemetry;
 mod typed;

@@ -14,6 +14,7 @@ mod names;
 mod recovery_keys;
 mod references;
 mod rules;
+pub(crate) mod size;
 pub(crate) mod typed;
 pub(crate) mod votes;
 pub(crate) mod witnesses;
