@@ -15,6 +15,11 @@ use crate::{
     time::WallTime,
 };
 
+/// How long an expired token is kept, so that a late join learns why it is refused.
+const EXPIRED_TOKEN_RETENTION_MS: u64 = 7 * 24 * 3600 * 1000;
+/// Bounds the keys of one change, if an earlier version has collected many tokens.
+const MAX_REMOVED_TOKENS: usize = 100;
+
 impl Change<'_> {
     pub(super) fn issue_token(
         &mut self,
@@ -32,11 +37,24 @@ impl Change<'_> {
         if self.state.tokens.contains_key(id) {
             return Err(Refusal::Token(TokenRefusal::Used));
         }
+        if self.state.level() >= Level::TOKEN_CLEANUP {
+            self.remove_old_tokens();
+        }
         let token =
             Token { digest: digest.to_owned(), server: server.cloned(), expires, used_by: None, gave: None };
         let item = self.new_item(token, Key::Token(id.to_owned()));
         self.state.tokens.insert(id.to_owned(), item);
         Ok(())
+    }
+
+    /// An expired token admits no server, whether it was used or not. A replay of its command issues it expired again.
+    fn remove_old_tokens(&mut self) {
+        let limit = WallTime(self.at.0.saturating_sub(EXPIRED_TOKEN_RETENTION_MS));
+        let old = self.state.tokens.iter().filter(|(_, token)| token.value.expires < limit);
+        for id in old.map(|(id, _)| id.clone()).take(MAX_REMOVED_TOKENS).collect::<Vec<_>>() {
+            self.state.tokens.remove(&id);
+            self.touch(Key::Token(id));
+        }
     }
 
     pub(super) fn join(&mut self, credentials: &JoinCredentials<'_>, author: &Author) -> Result<(), Refusal> {

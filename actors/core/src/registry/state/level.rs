@@ -111,6 +111,8 @@ impl Level {
     pub const THREE_REPLICAS: Self = Self(37);
     /// The key `min_replicas` of a mirrored disk (R63).
     pub const MIN_REPLICAS: Self = Self(38);
+    /// A new join token removes the tokens that expired long ago.
+    pub const TOKEN_CLEANUP: Self = Self(39);
 
     /// The level assumed for content that only a newer version can read. It is above `KNOWN`, so this version refuses
     /// such content.
@@ -119,7 +121,7 @@ impl Level {
 
 /// The highest level that this version supports.
 #[cfg(not(feature = "level-1"))]
-pub const KNOWN: Level = Level::MIN_REPLICAS;
+pub const KNOWN: Level = Level::TOKEN_CLEANUP;
 /// The highest level that this version supports.
 #[cfg(feature = "level-1")]
 pub const KNOWN: Level = Level::BASE;

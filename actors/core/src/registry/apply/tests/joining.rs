@@ -39,6 +39,25 @@ fn r23_a_token_works_once_in_time_for_its_server_and_with_its_secret() {
     fixture.ok(join("just", "secret", "momo"));
 }
 
+#[test]
+fn a_new_token_removes_those_that_expired_more_than_a_week_ago() {
+    const NOW: u64 = 30 * 24 * 3600 * 1000;
+    const A_WEEK_AGO: u64 = NOW - 7 * 24 * 3600 * 1000;
+    let tokens_left_at = |level: Level| {
+        let mut fixture = Fixture::all_up();
+        fixture.raise_to(level);
+        for (id, expires) in [("old", A_WEEK_AGO - 1), ("recent", A_WEEK_AGO), ("valid", NOW + 1)] {
+            fixture.issue(id, None, expires);
+        }
+        let (id, digest, expires) = ("new".into(), "secret".into(), WallTime(NOW + 1));
+        let issue = proposal(&fixture.state, Command::IssueToken { id, digest, server: None, expires });
+        apply(&mut fixture.state, &Proposal { at: WallTime(NOW), ..issue });
+        fixture.state.tokens.keys().cloned().collect::<Vec<_>>()
+    };
+    assert_eq!(tokens_left_at(Level::TOKEN_CLEANUP), ["new", "recent", "valid"]);
+    assert_eq!(tokens_left_at(Level::MIN_REPLICAS), ["lala", "momo", "new", "old", "recent", "valid"]);
+}
+
 fn by_key(token: &str, server: &str, key: &str, began: u64) -> Command {
     let by = Joiner { key: key.into(), began: Some(WallTime(began)) };
     Command::JoinByKey { token: token.into(), digest: "secret".into(), server: server.into(), by }
