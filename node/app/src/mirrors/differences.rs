@@ -1,6 +1,8 @@
 //! Lists the extents, and if possible the files, that differ between the replicas of a disk. After a split
 //! brain or a verification, this helps an operator choose which side to keep.
 
+use std::collections::BTreeSet;
+
 use tasuki_core::{
     config::MirrorDiskConfig,
     ids::{ServerName, VolumeName},
@@ -76,10 +78,11 @@ impl App {
         let mut parts: Vec<_> = lacks.map(|(peer, ranges)| (peer, ranges, false)).collect();
         // One server lists what verifications have found: the primary, or else the first good replica.
         let outvoted = outvoted_replicas(state, volume);
-        if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me)
-            && let Some(peer) = outvoted.iter().chain(&group.servers).find(|server| **server != me)
-        {
-            parts.push((peer.clone(), known_differences(state, volume, own.as_ref()), true));
+        if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me) {
+            let peers = differing_peers(&me, &group.servers, &outvoted).into_iter();
+            parts.extend(
+                peers.map(|peer| (peer.clone(), known_differences(state, volume, own.as_ref()), true)),
+            );
         }
         let mut all = Vec::new();
         for (peer, ranges, mismatch) in parts.into_iter().filter(|(_, ranges, _)| !ranges.is_empty()) {
@@ -129,6 +132,16 @@ impl App {
     }
 }
 
+/// The peers whose replicas differ from this server's. Unless a verification has outvoted only peers, that may be any.
+fn differing_peers<'a>(
+    me: &ServerName,
+    servers: &'a [ServerName],
+    outvoted: &BTreeSet<ServerName>,
+) -> Vec<&'a ServerName> {
+    let may_be_any = outvoted.is_empty() || outvoted.contains(me);
+    servers.iter().filter(|server| *server != me && (may_be_any || outvoted.contains(*server))).collect()
+}
+
 /// A client shows only the note of an entry without a peer, so the note says everything.
 fn describe_bad_blocks(found: &Difference) -> String {
     let offsets: Vec<String> = found.places.iter().map(|(offset, _)| offset.to_string()).collect();
@@ -138,4 +151,23 @@ fn describe_bad_blocks(found: &Difference) -> String {
         (files, _) => format!("files with such a block: {}", files.join(", ")),
     };
     format!("TSK-1869: it cannot read the blocks at these byte offsets: {}; {files}", offsets.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_peer_that_may_differ_is_named() {
+        let servers = ["kiki", "lala", "mimi"].map(ServerName::from);
+        let named = |outvoted: &[&str]| {
+            let outvoted = outvoted.iter().map(|name| ServerName::from(*name)).collect();
+            let peers = differing_peers(&servers[0], &servers, &outvoted);
+            peers.into_iter().map(ServerName::as_str).collect::<Vec<_>>()
+        };
+        assert_eq!(named(&["mimi"]), ["mimi"]);
+        for outvoted in [&[][..], &["kiki"], &["lala", "mimi"]] {
+            assert_eq!(named(outvoted), ["lala", "mimi"], "{outvoted:?}");
+        }
+    }
 }
