@@ -514,26 +514,29 @@ mod tests {
 
     use super::*;
     use crate::{
-        ids::Epoch,
-        mirror::{DiskState, geometry::Geometry, handshake::LocalCopy},
+        ids::{Epoch, Revision},
+        mirror::{DiskState, geometry::Geometry, handshake::LocalCopy, state::Rules},
         registry::mirror::ForcedReplica,
         time::WallTime,
     };
 
-    #[test]
-    fn a_long_absence_is_no_split_brain_unless_a_replica_was_forced_meanwhile() {
-        let history = |generations: std::ops::RangeInclusive<u64>| {
-            let mut history = History::default();
-            generations.for_each(|generation| history.step(Generation(generation), &"kiki".into()));
-            history
-        };
+    fn replica(generations: std::ops::RangeInclusive<u64>) -> LocalCopy {
+        let mut history = History::default();
+        generations.for_each(|generation| history.step(Generation(generation), &"kiki".into()));
         let (geometry, epoch, disk) = (Geometry::of(1 << 20), Epoch(1), DiskState::Consistent);
-        let copy = LocalCopy { geometry, epoch, disk, history: history(1..=3), crashed: false };
-        let welcome = Welcome { server: "mimi".into(), copy, differing: 0, wire: wire::SECONDARY_MAPS };
-        let facts = |forced_in: Option<u64>| Volume {
+        LocalCopy { geometry, epoch, disk, history, crashed: false }
+    }
+
+    /// From a replica that left in generation 3, and has marked `differing` extents itself.
+    fn welcome(differing: u64) -> Welcome {
+        Welcome { server: "mimi".into(), copy: replica(1..=3), differing, wire: wire::SECONDARY_MAPS }
+    }
+
+    fn facts(forced_in: Option<u64>) -> Volume {
+        Volume {
             group: "db".into(),
-            size: geometry.size,
-            epoch,
+            size: 1 << 20,
+            epoch: Epoch(1),
             owner: None,
             opened_by: None,
             good: ["kiki".into()].into(),
@@ -546,9 +549,37 @@ mod tests {
                 at: WallTime(0),
             }),
             verified: None,
-        };
-        let after_force_in = |generation| was_only_away(&facts(generation), &history(1..=40), &welcome);
+        }
+    }
+
+    #[test]
+    fn a_long_absence_is_no_split_brain_unless_a_replica_was_forced_meanwhile() {
+        let after_force_in =
+            |generation| was_only_away(&facts(generation), &replica(1..=40).history, &welcome(0));
         assert_eq!([None, Some(3), Some(4)].map(after_force_in), [true, true, false]);
-        assert!(!was_only_away(&facts(None), &history(4..=9), &welcome), "this history has dropped nothing");
+        let has_dropped_nothing = replica(4..=9).history;
+        assert!(!was_only_away(&facts(None), &has_dropped_nothing, &welcome(0)));
+    }
+
+    #[test]
+    fn after_a_long_absence_a_replica_saves_an_image_only_if_it_has_marked_writes() {
+        let is_saved = |differing| {
+            let rules = Rules {
+                volume: "data".into(),
+                group: "db".into(),
+                me: "kiki".into(),
+                peers: ["lala".into(), "mimi".into()].into(),
+                known_equal: false,
+                automatic: true,
+                diskless: false,
+            };
+            let mut mirror = Mirror::new(rules, Some(replica(1..=40)));
+            mirror.volume = Some((facts(None), Revision(1)));
+            let mut peer = Peer { stream: Stream::Met(Box::new(welcome(differing)), 5), ..Peer::default() };
+            mirror.evaluate_handshake(&"mimi".into(), &mut peer, &mut Vec::new());
+            let Stream::Behind { full: false, save } = peer.stream else { panic!("{:?}", peer.stream) };
+            save
+        };
+        assert_eq!([0, 1].map(is_saved), [false, true]);
     }
 }
