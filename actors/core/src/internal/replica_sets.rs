@@ -61,15 +61,15 @@ pub fn outvoted<T: PartialEq>(checksums: &[T]) -> Vec<usize> {
     (0..checksums.len()).filter(|at| checksums[*at] != *majority).collect()
 }
 
-/// The replicas that a verification blames, by their positions.
+/// The replicas that differ from the majority in some block of a verification, by their positions.
 #[derive(Clone, Debug, Default)]
-pub struct Votes {
+pub struct BlockMajorities {
     outvoted: BTreeSet<usize>,
     /// Any two replicas may differ then, so none is blamed.
     has_block_without_majority: bool,
 }
 
-impl Votes {
+impl BlockMajorities {
     /// Counts a block in which the replicas differ.
     pub fn add_block<T: PartialEq>(&mut self, checksums: &[T]) {
         let outvoted = outvoted(checksums);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn one_block_without_a_majority_leaves_every_replica_in_doubt() {
-        let (mut votes, mut later) = (Votes::default(), Votes::default());
+        let (mut votes, mut later) = (BlockMajorities::default(), BlockMajorities::default());
         votes.add_block(&[1, 1, 2]);
         assert_eq!([0, 1, 2].map(|position| votes.is_outvoted(position)), [false, false, true]);
         later.add_block(&[1, 2, 3]);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use tasuki_core::{
     ids::ServerName,
-    internal::replica_sets::Votes,
+    internal::replica_sets::BlockMajorities,
     mirror::{LinkState, bad_blocks::BLOCK_SIZE, resync::RUN},
 };
 
@@ -34,7 +34,7 @@ pub(super) struct Comparison {
     /// The blocks that a replica cannot read. They do not count as different.
     bad_blocks: Vec<u64>,
     /// Position 0 is the local replica, and the peers follow.
-    votes: Votes,
+    majorities: BlockMajorities,
 }
 
 /// A verification of all replicas that were in sync when it began.
@@ -45,7 +45,7 @@ struct Verification {
     is_stopped: Rc<Cell<bool>>,
     repair: Option<Repair>,
     report: VerifyReport,
-    votes: Votes,
+    majorities: BlockMajorities,
 }
 
 impl Engine {
@@ -72,7 +72,7 @@ impl Engine {
             is_stopped: is_stopped.clone(),
             repair,
             report,
-            votes: Votes::default(),
+            majorities: BlockMajorities::default(),
         };
         let work = work(async move {
             verification.report.problem = engine.compare(&mut verification).await.err();
@@ -86,7 +86,7 @@ impl Engine {
     }
 
     async fn finish_verification(&self, verification: Verification) {
-        let Verification { slot, peers, repair, mut report, votes, .. } = verification;
+        let Verification { slot, peers, repair, mut report, majorities, .. } = verification;
         report.saved = repair.and_then(|repair| repair.saved());
         report.repaired = report.saved.is_some() && report.problem.is_none();
         let are_equal = report.repaired || report.problem.is_none() && report.different.is_empty();
@@ -94,7 +94,7 @@ impl Engine {
             self.mark_verified(peer.slot, &peer.session).await;
         }
         let servers = iter::once(&self.copy.server).chain(peers.iter().map(|peer| &peer.server));
-        let outvoted = servers.enumerate().filter(|(at, _)| !are_equal && votes.is_outvoted(*at));
+        let outvoted = servers.enumerate().filter(|(at, _)| !are_equal && majorities.is_outvoted(*at));
         self.shared.activity().outvoted = outvoted.map(|(_, server)| server.clone()).collect();
         self.set_progress(slot, None, None);
         self.shared.tell(VolumeEvent::Verified(report));
@@ -111,7 +111,7 @@ impl Engine {
 
     /// The error says why it ended early.
     async fn compare(self: &Rc<Self>, verification: &mut Verification) -> Result<(), String> {
-        let Verification { slot, peers, is_stopped, repair, report, votes } = verification;
+        let Verification { slot, peers, is_stopped, repair, report, majorities } = verification;
         let size = self.copy.geometry().size;
         let sessions: Vec<&Session> = peers.iter().map(|peer| &*peer.session).collect();
         let progress = ResyncProgress::new(self, *slot, LinkState::Connected, size);
@@ -128,7 +128,7 @@ impl Engine {
             }
             let found = self.compare_run(&sessions, offset, length as u32).await?;
             found.different.iter().for_each(|range| append(&mut report.different, *range));
-            votes.merge(found.votes);
+            majorities.merge(found.majorities);
             match repair.as_mut().filter(|_| !found.different.is_empty()) {
                 Some(repair) => repair.run(self, peers, (offset, found.own, held), &found.different).await?,
                 None => drop(held),
@@ -178,7 +178,7 @@ impl Engine {
                 found.bad_blocks.push((offset + from) / BLOCK_SIZE);
             } else if all_sums.clone().any(|sum| sum != Some(own_sum)) {
                 append(&mut found.different, (offset + from, (u64::from(length) - from).min(BLOCK_SIZE)));
-                found.votes.add_block(&all_sums.collect::<Vec<_>>());
+                found.majorities.add_block(&all_sums.collect::<Vec<_>>());
             }
         }
         Ok(found)
