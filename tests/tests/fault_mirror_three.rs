@@ -187,7 +187,7 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
     let keys = "min_replicas = 2\npeer_timeout = \"2s\"\nstart_timeout = \"3s\"";
     disk.push(keys).unwrap();
     let epoch = await_waiting_start();
-    std::thread::sleep(Duration::from_secs(4));
+    std::thread::sleep(Duration::from_secs(4)); // in which `start_timeout` must not end the start
     assert_eq!(await_waiting_start(), epoch, "the start has failed, and was repeated");
     create_area(1);
     await_online();
@@ -197,14 +197,14 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
     assert!(rebuild.contains("TSK-1873"), "{rebuild}");
     let stop =
         succeeded(&cluster.tasuki(0, &["server", "shutdown", NAMES[1]]).unwrap()).unwrap_err().to_string();
-    assert!(stop.contains("raw-group"), "{stop}");
+    assert!(stop.contains("raw-group would have fewer replicas than min_replicas"), "{stop}");
 
     let (file, other_drive) =
         (areas.path().join("new.toml"), disk.section(keys).replace("raw-lala.", "new-lala."));
     fs::write(&file, cluster.config() + &other_drive).unwrap();
     let push =
         succeeded(&cluster.tasuki(0, &["config", "push", &file.to_string_lossy()]).unwrap()).unwrap_err();
-    assert!(push.to_string().contains("TSK-1662"), "{push}");
+    assert!(push.to_string().contains("fewer replicas than min_replicas"), "{push}");
     let plan = cluster.tasuki(0, &["plan", "--server-down", NAMES[1]]).unwrap().stdout;
     let plan = String::from_utf8_lossy(&plan);
     assert!(plan.contains("fewer replicas than min_replicas"), "{plan}");
@@ -213,6 +213,12 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
     let alone = write("alone").unwrap_err().to_string();
     assert!(alone.contains("Input/output error"), "{alone}");
     await_waiting_start();
+    let says = |arguments: &[&str], text: &str| {
+        let printed = || Ok(String::from_utf8_lossy(&cluster.tasuki(0, arguments)?.stdout).contains(text));
+        await_true(text, printed).unwrap();
+    };
+    says(&["status"], "the start of raw-group waits until min_replicas");
+    says(&["explain", "raw-group"], "it cannot start or write until min_replicas");
     cluster.power_on(1).unwrap();
     await_online();
     write("again").unwrap();

@@ -10,6 +10,7 @@ use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     internal::{
         added_keys::{AddedKeys as _, ResourceKeys},
+        min_replicas::lacks_replicas,
         non_critical::{MemberPolicy, policies_of},
         placement::{Wait, WaitReason, waits_of},
         rehearsal::{Part, Readiness, ServerFinding},
@@ -151,6 +152,11 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     let mut because = placement_reasons(state, name, entry, report.as_ref(), &waits);
     because.extend(super::rules::on_owner(state, name, entry));
     because.extend(member_rules(state, name));
+    if entry.ownership.value.owner.is_some() && lacks_replicas(state, name) {
+        because.push(say!(
+            "it cannot start or write until min_replicas replicas are up to date; see `tasuki mirror status`"
+        ));
+    }
     because.extend(postgresql::records(state, name));
     if let Some(owner) = &entry.ownership.value.owner {
         because.extend(rehearsed(owner));

@@ -6,19 +6,32 @@ use std::collections::BTreeSet;
 
 use super::added_keys::{AddedKeys as _, ResourceKeys};
 use crate::{
-    config::{GroupConfig, ResourceKind},
-    ids::{GroupName, ResourceName, ServerName, VolumeName},
-    registry::{State, mirror::volumes_of},
+    config::GroupConfig,
+    ids::{GroupName, ServerName, VolumeName},
+    mirror::report::ReplicaReport,
+    registry::{
+        State,
+        mirror::{areas_of, configured_volume, volumes_of},
+    },
 };
 
 /// The replicas, including the primary's, that must have a write before it is acknowledged.
 #[must_use]
 pub fn of(state: &State, volume: &VolumeName) -> usize {
-    let mut configs = state.groups.values().filter_map(|entry| Some(&entry.config.as_ref()?.value));
-    let resource = ResourceName::from(volume.as_str());
-    configs
-        .find(|config| config.resources.contains_key(&resource))
-        .map_or(1, |config| of_group(state, config))
+    let configs = state.groups.keys().filter_map(|group| Some((group, config_of(state, group)?)));
+    let config = configured_volume(configs, volume).and_then(|(group, _)| config_of(state, group));
+    config.map_or(1, |config| of_group(state, config))
+}
+
+fn config_of<'a>(state: &'a State, group: &GroupName) -> Option<&'a GroupConfig> {
+    Some(&state.groups.get(group)?.config.as_ref()?.value)
+}
+
+/// The problem of a primary whose data path is too old to enforce the minimum.
+#[must_use]
+pub fn ignored(state: &State, volume: &VolumeName, report: Option<&ReplicaReport>) -> Option<&'static str> {
+    (!report.is_some_and(|it| it.knows_min_replicas) && of(state, volume) > 1)
+        .then_some("TSK-1874: an older mirror process serves it, and ignores min_replicas")
 }
 
 /// The highest value applies to all disks of a group. A disk with a lower one would outdate the replicas that the others
@@ -38,11 +51,10 @@ pub fn blocks_writes(state: &State, volume: &VolumeName, rebuilt: &[&ServerName]
 
 /// Whether the group's minimum is above one, and the counted replicas of some disk do not reach it.
 fn is_unmet(state: &State, group: &GroupName, is_counted: impl Fn(&VolumeName, &ServerName) -> bool) -> bool {
-    let Some(config) = state.groups.get(group).and_then(|entry| entry.config.as_ref()) else { return false };
-    let needed = of_group(state, &config.value);
-    let counted =
-        |volume: VolumeName| config.value.servers.iter().filter(|it| is_counted(&volume, it)).count();
-    needed > 1 && volumes_of(&config.value).any(|volume| counted(volume) < needed)
+    let Some(config) = config_of(state, group) else { return false };
+    let needed = of_group(state, config);
+    let counted = |volume: VolumeName| config.servers.iter().filter(|it| is_counted(&volume, it)).count();
+    needed > 1 && volumes_of(config).any(|volume| counted(volume) < needed)
 }
 
 fn is_up(state: &State, server: &ServerName) -> bool {
@@ -53,28 +65,32 @@ fn is_up_to_date(state: &State, volume: &VolumeName, server: &ServerName) -> boo
     is_up(state, server) && state.volumes.get(volume).is_none_or(|item| item.value.good.contains(server))
 }
 
-/// Whether the group cannot run until another replica is up to date, on a server that is up.
-pub(crate) fn lacks_replicas(state: &State, group: &GroupName) -> bool {
+/// Whether the group cannot write until another replica is up to date, on a server that is up.
+#[must_use]
+pub fn lacks_replicas(state: &State, group: &GroupName) -> bool {
     is_unmet(state, group, |volume, server| is_up_to_date(state, volume, server))
 }
 
-/// For a forecast: whether the group cannot run without the `lost` servers. If none is lost, an outdated replica counts,
-/// because a start resyncs it. A forecast of failures must not rely on a resync.
+/// Whether the group cannot write until a server returns. Otherwise a resync is enough.
+pub(crate) fn lacks_servers(state: &State, group: &GroupName) -> bool {
+    is_unmet(state, group, |_, server| is_up(state, server))
+}
+
+/// Whether the group could not write without the `lost` servers. It does not rely on a resync.
+pub(crate) fn needs_any_of(state: &State, group: &GroupName, lost: &BTreeSet<ServerName>) -> bool {
+    is_unmet(state, group, |volume, server| !lost.contains(server) && is_up_to_date(state, volume, server))
+}
+
+/// For a forecast: whether the group cannot run. The forecast of a request loses no server, and counts an outdated
+/// replica, because a start resyncs it.
 pub(crate) fn stays_down(state: &State, group: &GroupName, lost: &BTreeSet<ServerName>) -> bool {
-    is_unmet(state, group, |volume, server| match lost.is_empty() {
-        true => is_up(state, server),
-        false => !lost.contains(server) && is_up_to_date(state, volume, server),
-    })
+    if lost.is_empty() { lacks_servers(state, group) } else { needs_any_of(state, group, lost) }
 }
 
 /// Whether a request takes the group below its minimum. A replica whose areas it replaces must be resynced first.
 pub(crate) fn falls_below(before: &State, after: &State, group: &GroupName) -> bool {
     let areas = |state: &State, volume: &VolumeName, server: &ServerName| {
-        let config = &state.groups.get(group)?.config.as_ref()?.value;
-        match &config.resources.get(&volume.as_str().into())?.kind {
-            ResourceKind::MirrorDisk(disk) => Some(disk.areas(server)),
-            _ => None,
-        }
+        areas_of(config_of(state, group)?, volume, server)
     };
     let is_kept = |volume: &VolumeName, server: &ServerName| {
         areas(before, volume, server).is_none_or(|old| Some(old) == areas(after, volume, server))

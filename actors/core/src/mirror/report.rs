@@ -76,6 +76,8 @@ pub struct ReplicaReport {
     pub outvoted: BTreeSet<ServerName>,
     /// False for an older data path, which ignores `min_replicas`.
     pub knows_min_replicas: bool,
+    /// No client waits for a write or a flush. False for an older data path, which does not count them.
+    pub has_no_pending_write: bool,
 }
 
 /// Begins the only problem of TSK-1833 with which a replica still works.

@@ -51,6 +51,7 @@ pub use self::{
 };
 use self::{
     disk::OwnDisk,
+    minimum::ShortfallAlert,
     opening::Tenure,
     peers::{Grace, Peer},
     proposals::{Answer, PendingProposal},
@@ -79,11 +80,15 @@ pub struct Mirror {
     /// The servers whose replicas are on [changed devices](super::changed_device): this one unless it is serving
     /// already, and peers that have said so. Refreshed before each event.
     pub changed_devices: BTreeSet<ServerName>,
-    /// The replicas that a write needs, including the local one. Refreshed before each event.
+    /// The replicas that a write needs, including the local one. Refreshed at each change of the registry.
     #[doc(hidden)]
     pub min_replicas: usize,
-    /// When `time_shortfall` first saw the present shortfall.
+    /// No client waits for a write or a flush. Refreshed before each `time_shortfall`; a wrong value is not unsafe.
+    #[doc(hidden)]
+    pub has_no_pending_write: bool,
+    /// Since when the present shortfall has needed a timeout.
     short_since: Option<Timestamp>,
+    shortfall_alert: ShortfallAlert,
     /// This server has failed its I/O because it reached too few peers.
     was_cut_off: bool,
     volume: Option<(Volume, Revision)>,
@@ -118,7 +123,9 @@ impl Mirror {
             diskless_peers: BTreeSet::new(),
             changed_devices: BTreeSet::new(),
             min_replicas: 1,
+            has_no_pending_write: false,
             short_since: None,
+            shortfall_alert: ShortfallAlert::None,
             was_cut_off: false,
             volume: None,
             owner: None,

@@ -115,7 +115,7 @@ pub fn stranded(snapshot: &ClusterSnapshot, broken: &BTreeSet<(ServerName, Netwo
                 state.groups.get(*group).is_some_and(|it| it.ownership.value.owner.is_some())
             };
             stranded.extend(
-                groups.filter(is_running).filter(|it| min_replicas::stays_down(state, it, &lost)).cloned(),
+                groups.filter(is_running).filter(|it| min_replicas::needs_any_of(state, it, &lost)).cloned(),
             );
             continue;
         }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::State;
 pub use super::state::volumes::{ForcedReplica, Verification, Volume};
 use crate::{
-    config::{GroupConfig, ResourceKind},
+    config::{GroupConfig, MirrorAreas, ResourceKind},
     ids::{Epoch, GroupName, ResourceName, ServerName, VolumeName},
 };
 
@@ -23,6 +23,14 @@ pub fn configured_volume<'a>(
         let servers = group.servers.iter().cloned().collect();
         matches!(kind, ResourceKind::MirrorDisk(_)).then_some((name, servers))
     })
+}
+
+/// The areas of a server's replica of a volume.
+pub(crate) fn areas_of(group: &GroupConfig, volume: &VolumeName, server: &ServerName) -> Option<MirrorAreas> {
+    match &group.resources.get(&volume.as_str().into())?.kind {
+        ResourceKind::MirrorDisk(disk) => Some(disk.areas(server)),
+        _ => None,
+    }
 }
 
 /// The mirrored volumes of a group.

@@ -81,6 +81,10 @@ pub enum EvidenceKind {
     Stopped,
     /// A non-critical member is not running.
     MemberDown = 21,
+    /// It is online, but fewer replicas than `min_replicas` are up to date on servers that are up.
+    TooFewReplicas = 22,
+    /// Its start waits for such replicas, after a failure or for a server that is down.
+    AwaitsReplicas = 23,
     /// A kind of a later version.
     #[default]
     #[serde(other)]
@@ -94,6 +98,7 @@ impl EvidenceKind {
             Self::CheckPasses | Self::Running => Verdict::Serving,
             Self::CheckWarns
             | Self::MemberDown
+            | Self::TooFewReplicas
             | Self::InstancesMissing
             | Self::Stranded
             | Self::NoSpareVote => Verdict::Degraded,
@@ -110,6 +115,7 @@ impl EvidenceKind {
             | Self::NoLease
             | Self::CheckFails
             | Self::Lacks
+            | Self::AwaitsReplicas
             | Self::CommitsWait => Verdict::Down,
             Self::Stopped => Verdict::Stopped,
         }
@@ -246,6 +252,16 @@ impl Worded for Evidence {
                     server
                 ) + &quoted
             }
+            EvidenceKind::TooFewReplicas => sentence!(
+                wording,
+                "{group} has fewer up-to-date replicas than min_replicas, so its writes may block (TSK-1873)",
+                group
+            ),
+            EvidenceKind::AwaitsReplicas => sentence!(
+                wording,
+                "the start of {group} waits until min_replicas replicas are up to date (TSK-1873)",
+                group
+            ),
             EvidenceKind::Other => String::new(),
         }
     }

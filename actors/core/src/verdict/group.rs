@@ -6,7 +6,10 @@ use super::{Evidence, EvidenceKind, Observer};
 use crate::{
     config::GroupConfig,
     ids::{GroupName, MonitorName, ServerName},
-    internal::non_critical::{checks_non_critical, is_non_critical},
+    internal::{
+        min_replicas::{lacks_replicas, lacks_servers},
+        non_critical::{checks_non_critical, is_non_critical},
+    },
     membership::lease::takeover::{has_lost_lease, pause_left},
     monitor::checked_service::{Watched, tests_service},
     registry::{
@@ -97,12 +100,19 @@ impl<'a> Assessor<'a> {
             Some(GroupState::Error) => EvidenceKind::NotRunning,
             _ if state.in_maintenance(name) => EvidenceKind::Maintenance,
             Some(GroupState::Online) => return None,
+            Some(GroupState::OnlinePending) if self.awaits_replicas(name) => EvidenceKind::AwaitsReplicas,
             _ if state.incidents.has_failed(name) => EvidenceKind::Recovering,
             Some(GroupState::Unknown) => EvidenceKind::NotReported,
             Some(GroupState::Offline) if ownership.release.is_none() => EvidenceKind::NotRunning,
             _ => EvidenceKind::Changing,
         };
         Some((kind, since(reported_at.max(entry.ownership.at))))
+    }
+
+    /// A planned start that only waits for a resync, as of a new disk, is an ordinary change.
+    fn awaits_replicas(&self, name: &GroupName) -> bool {
+        lacks_servers(self.state, name)
+            || self.state.incidents.has_failed(name) && lacks_replicas(self.state, name)
     }
 
     /// A server that was readmitted keeps its revocation until it has resumed.
@@ -166,6 +176,10 @@ impl<'a> Assessor<'a> {
                 found(EvidenceKind::MemberDown, it.since).about(name, &it.detail).worse(checked)
             }
             None => checked,
+        };
+        let checked = match lacks_replicas(self.state, name) {
+            true => found(EvidenceKind::TooFewReplicas, self.observer.now).worse(checked),
+            false => checked,
         };
         // A restart alone does not show that the service works again.
         began.into_iter().map(|since| found(EvidenceKind::Recovering, since)).fold(checked, Evidence::worse)

@@ -15,7 +15,7 @@ use tasuki_core::{
         report::{ReplicaReport, SnapshotCall},
         state::{Event, PromoteError, ResyncRequest, Shortfall},
     },
-    registry::mirror::Volume,
+    registry::{State, mirror::Volume},
 };
 use tokio::sync::oneshot;
 
@@ -198,6 +198,11 @@ impl MirrorsHandle {
     #[must_use]
     pub fn shortfall(&self, volume: &VolumeName) -> Option<Shortfall> {
         self.volume_slot(volume).ok()?.inner().shortfall
+    }
+
+    /// Why this primary does not meet `min_replicas`, if it does not.
+    pub(crate) fn min_replicas_problem(&self, registry: &State, volume: &VolumeName) -> Option<String> {
+        min_replicas_problem(registry, volume, &*self.volume_slot(volume).ok()?)
     }
 
     /// The device and group epoch of a volume that is promoted here.
@@ -405,6 +410,12 @@ pub(super) fn is_busy(view: &VolumeView) -> bool {
     view.peers.iter().any(|peer| peer.progress.is_some())
 }
 
+fn min_replicas_problem(registry: &State, volume: &VolumeName, volume_slot: &VolumeSlot) -> Option<String> {
+    let primary = volume_slot.path().filter(|path| path.view().role == Role::Primary);
+    let ignored = primary.and_then(|path| min_replicas::ignored(registry, volume, path.report().as_ref()));
+    ignored.map(str::to_owned).or_else(|| volume_slot.inner().shortfall.map(|it| it.to_string()))
+}
+
 fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> MirrorView {
     let registry = context.state();
     let facts = registry.volumes.get(volume).map(|item| item.value.clone());
@@ -413,15 +424,8 @@ fn view(context: &Context, volume: &VolumeName, volume_slot: &VolumeSlot) -> Mir
         .map(|it| registry.current_name(&it.rules.group).clone());
     let mut path = volume_slot.path().map(|path| path.view());
     let reported = volume_slot.path().and_then(|path| path.report()?.problem());
-    let is_primary = path.as_ref().is_some_and(|path| path.role == Role::Primary);
-    let ignores_minimum = is_primary
-        && min_replicas::of(&registry, volume) > 1
-        && volume_slot.path().is_some_and(|path| !path.report().is_some_and(|it| it.knows_min_replicas));
+    let minimum = min_replicas_problem(&registry, volume, volume_slot);
     let inner = volume_slot.inner();
-    let minimum = match ignores_minimum {
-        true => Some("TSK-1874: an older mirror process serves it, and ignores min_replicas".to_owned()),
-        false => inner.shortfall.map(|shortfall| shortfall.to_string()),
-    };
     let seen = path.iter_mut().flat_map(|path| &mut path.peers);
     for peer in seen.filter(|peer| inner.apart.contains(&peer.server)) {
         peer.link = LinkState::Diverged;

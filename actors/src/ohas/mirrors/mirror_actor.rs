@@ -29,7 +29,7 @@ use tasuki_core::{
     mirror::{
         Role,
         group::GroupReplicas,
-        state::{Event, Mirror, ResyncRequest, Shortfall, Wake},
+        state::{Event, Mirror, ResyncRequest, Wake},
     },
     registry::State as Registry,
     time::Timestamp,
@@ -110,8 +110,6 @@ pub struct State {
     offline_began: Option<Timestamp>,
     /// The `min_replicas` that the present data path was given.
     applied_min_replicas: Option<usize>,
-    /// The shortfall of the last event, while it lasts.
-    reported_shortfall: Option<Shortfall>,
     /// The last stored volume epoch.
     epoch: Epoch,
     path_queue: Option<PathQueue>,
@@ -176,7 +174,6 @@ impl Actor for MirrorActor {
             has_offline_failed: false,
             offline_began: None,
             applied_min_replicas: None,
-            reported_shortfall: None,
             epoch: Epoch(0),
             path_queue: None,
             device: None,

@@ -35,7 +35,7 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
         let frozen = volume.copies.iter().find(|copy| copy.here.as_ref().is_some_and(|here| here.frozen));
         if let Some(copy) = frozen {
             text += &format!(
-                "writes to {} are blocked on {} until the cluster decides\n",
+                "writes to {} are blocked on {} until a replica returns, or the cluster continues without it\n",
                 volume.name, copy.server
             );
         }
@@ -226,14 +226,7 @@ fn copy_detail(volume: &str, copy: &CopyStatus, color: bool) -> String {
         );
         line("reads", format!("{} ({})", counters.reads, bytes(counters.read_bytes)));
         line("flushes", counters.flushes.to_string());
-        line(
-            "frozen",
-            if here.frozen {
-                "writes are blocked until the cluster decides".to_owned()
-            } else {
-                String::new()
-            },
-        );
+        line("frozen", if here.frozen { "writes wait for a lost replica".to_owned() } else { String::new() });
     }
     for peer in &here.peers {
         line("peer", format!("{}: {}, lacks {}", peer.server, peer.link, bytes(peer.dirty)));

@@ -6,7 +6,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -155,6 +155,8 @@ pub struct Shared {
     /// Events for the volume's owner.
     pub events: mpsc::UnboundedSender<VolumeEvent>,
     pub counters: Counters,
+    /// The writes, trims, zeroings and flushes of clients that are in progress or held.
+    pub(super) pending_writes: AtomicUsize,
     status: Mutex<Status>,
     limits: Mutex<Limits>,
     activity: Mutex<PrimaryActivity>,
@@ -184,7 +186,7 @@ pub struct Status {
     pub peers: Vec<PeerView>,
     /// On a secondary: the connected primary, and whether it is resyncing this replica.
     pub source: Option<(ServerName, bool)>,
-    /// Writes are blocked until the cluster decides.
+    /// Writes wait for a lost replica, or for the cluster to continue without it.
     pub frozen: bool,
 }
 
@@ -196,6 +198,7 @@ impl Shared {
             options,
             events,
             counters: Counters::default(),
+            pending_writes: AtomicUsize::new(0),
             status: Mutex::default(),
             limits,
             activity: Mutex::default(),

@@ -98,9 +98,13 @@ fn r63_no_write_is_acknowledged_ahead_of_a_peer_below_the_minimum() {
 fn r63_a_held_write_fails_when_the_volume_is_closed() {
     run(async {
         let (three, handle) = alone().await;
+        let is_idle = || three.servers[0].volume.report().has_no_pending_write;
+        assert!(is_idle());
         let held = begin_write(&handle, EXTENT, block(2)).await;
         settle(&three, &handle, 1).await;
+        assert!(!is_idle());
         three.servers[0].volume.become_secondary().await.unwrap();
         assert_eq!(held.await.unwrap(), Err(BlockError::Io));
+        assert!(is_idle());
     });
 }

@@ -83,6 +83,8 @@ struct OpenReplica {
     failed: bool,
     diskless: Option<ServerName>,
     min_replicas: usize,
+    /// Each write in progress holds a clone.
+    pending_writes: Arc<()>,
     modes: BTreeMap<ServerName, PeerMode>,
     /// On a primary: the peers that accepted its connection.
     met: BTreeMap<ServerName, ConnectedPeer>,
@@ -297,7 +299,8 @@ impl Disks {
     /// or the I/O fails.
     pub async fn write(&self, server: &ServerName, volume: &str, block: usize, value: u64) -> Option<()> {
         let which = (server.clone(), VolumeName::from(volume));
-        let life = self.inner().open.get(&which).filter(|live| live.device).map(|live| live.life)?;
+        let begin = |live: &OpenReplica| (live.life, live.pending_writes.clone());
+        let (life, _pending) = self.inner().open.get(&which).filter(|live| live.device).map(begin)?;
         retry(|| self.try_write(&which, life, block, value)).await?;
         retry(|| self.try_acknowledge(&which, life)).await
     }
@@ -442,6 +445,7 @@ impl Volumes for OfServer {
             failed: false,
             diskless: None,
             min_replicas: 1,
+            pending_writes: Arc::default(),
             modes: BTreeMap::new(),
             met: BTreeMap::new(),
             calling: BTreeMap::new(),

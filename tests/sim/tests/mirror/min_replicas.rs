@@ -1,10 +1,18 @@
 //! With `min_replicas = 2`, no write is acknowledged by one replica, and the group returns by itself (R63).
 
-use tasuki_core::internal::added_keys::{AddedKeys as _, ResourceKeys};
+use tasuki_core::{
+    ids::GroupName,
+    internal::{
+        added_keys::{AddedKeys as _, ResourceKeys},
+        verdict::assess_groups,
+    },
+    time::WallTime,
+    verdict::{EvidenceKind, Observer},
+};
 
 use super::*;
 
-/// Longer than `peer_timeout`, and than any restart or failover that follows it.
+/// Simulated time in which nothing may happen: longer than `peer_timeout`, and than any restart or failover after it.
 const LONG_OUTAGE: Duration = Duration::from_secs(40);
 
 fn with_minimum(replicas: usize, min_replicas: usize) -> ClusterConfig {
@@ -43,6 +51,11 @@ async fn serves_again(cluster: &TestCluster, client: &Client) {
     cluster.assert_one_owner_at_a_time();
 }
 
+fn evidence(cluster: &TestCluster) -> EvidenceKind {
+    let observer = Observer::new(kiki(), WallTime(0));
+    assess_groups(&cluster.newest(), &observer)[&GroupName::from("web")]
+}
+
 fn problem(cluster: &TestCluster) -> String {
     let owner = volume(&cluster.newest()).unwrap().owner.clone().unwrap();
     cluster.node(&owner).unwrap().mirrors().view(&VOLUME.into()).unwrap().problem.unwrap_or_default()
@@ -64,6 +77,49 @@ async fn r63_a_pair_stops_without_its_secondary_and_returns_with_it() {
     );
     cluster.boot(&lala()).await;
     serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_writes_nothing_outlasts_the_reboot_of_its_secondary() {
+    let (cluster, mut client) = served_with_minimum(2).await;
+    let starts = cluster.machine(&kiki()).starts();
+    client.rest(true).await;
+    cluster.kill_machine(&lala()).await;
+    tokio::time::sleep(LONG_OUTAGE).await;
+    client.check();
+    assert_eq!(evidence(&cluster), EvidenceKind::TooFewReplicas);
+    cluster.boot(&lala()).await;
+    until("the secondary is in sync", || problem(&cluster).is_empty()).await;
+    client.rest(false).await;
+    serves_again(&cluster, &client).await;
+    assert_eq!(cluster.machine(&kiki()).starts(), starts);
+}
+
+#[tokio::test(start_paused = true)]
+async fn r63_the_first_write_after_a_quiet_time_gets_the_whole_timeout_and_then_fails() {
+    let (cluster, mut client) = served_with_minimum(2).await;
+    client.rest(true).await;
+    cluster.kill_machine(&lala()).await;
+    tokio::time::sleep(LONG_OUTAGE).await;
+    client.rest(false).await;
+    assert_no_progress(&client, Duration::from_secs(8)).await;
+    assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert_eq!(evidence(&cluster), EvidenceKind::AwaitsReplicas);
+}
+
+/// Only a restart outdates the blank replica, so that it can be resynced.
+#[tokio::test(start_paused = true)]
+async fn a_service_that_writes_nothing_does_not_keep_a_blank_secondary_waiting() {
+    let (cluster, mut client) = served_with_minimum(2).await;
+    client.rest(true).await;
+    cluster.kill_machine(&lala()).await;
+    cluster.disks().replace_disk(&lala(), VOLUME);
+    cluster.boot(&lala()).await;
+    until("the blank replica is resynced", || {
+        cluster.disks().blocks(&lala(), VOLUME) == cluster.disks().blocks(&kiki(), VOLUME)
+    })
+    .await;
 }
 
 /// Such a replica is not opened while the registry relies on it (R50).
@@ -101,7 +157,7 @@ async fn r63_a_resync_that_outlasts_the_timeout_holds_the_writes_and_then_the_st
     client.await_progress().await;
     cluster.heal();
     propose(&cluster, &kiki(), Command::SetConfig { config: with_minimum(2, 2) }).await;
-    tokio::time::sleep(DETECT).await; // in which the data path gets the new minimum
+    until("the data path has the new minimum", || problem(&cluster).contains("TSK-1873")).await;
     assert_no_progress(&client, LONG_OUTAGE).await;
     assert!(problem(&cluster).contains("the start waits"));
     wish(ResyncRequest::Resume);
@@ -210,4 +266,32 @@ async fn r63_a_disk_that_starts_later_is_resynced_offline() {
     cluster.disks().recover_disk(&lala(), VOLUME);
     cluster.node(&lala()).unwrap().mirrors().repair_replica(&VOLUME.into()).await.unwrap();
     serves_again(&cluster, &client).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_that_waits_for_a_resync_raises_no_alert_until_it_loses_the_replica() {
+    let (cluster, client) = served().await;
+    cluster.until("the newest level", |state| state.level() == KNOWN).await;
+    cluster.node(&kiki()).unwrap().mirrors().wish(&VOLUME.into(), ResyncRequest::Pause).unwrap();
+    cluster.cut_network("inter");
+    until_good(&cluster, &["kiki"]).await;
+    client.await_progress().await;
+    cluster.heal();
+    propose(&cluster, &kiki(), Command::StopGroup { group: "web".into(), force: false }).await;
+    cluster.until("it has stopped", |state| state.owned_by(&kiki()).count() == 0).await;
+    propose(&cluster, &kiki(), Command::SetConfig { config: with_minimum(2, 2) }).await;
+
+    let mut events = cluster.node(&kiki()).unwrap().events();
+    let mut count_alerts = || {
+        let events = std::iter::from_fn(|| events.try_recv().ok());
+        events.filter(|event| event.kind == "mirror-too-few-replicas").count()
+    };
+    propose(&cluster, &kiki(), Command::StartGroup { group: "web".into(), on: None }).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert!(problem(&cluster).contains("the start waits"));
+    assert_eq!((count_alerts(), evidence(&cluster)), (0, EvidenceKind::Changing));
+
+    cluster.kill_machine(&lala()).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert_eq!((count_alerts(), evidence(&cluster)), (1, EvidenceKind::AwaitsReplicas));
 }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | too few peers are connected | The others are not outdated, so that one of them can take over. But a start that waits outdates a peer whose server is up, because that replica may need a rebuild |
 //! | the device is in use | Its I/O fails after `peer_timeout`, and the group is recovered |
+//! | the same, but no write waits | The service keeps running, unless a peer whose server is up stays unreachable: only a restart can rebuild that replica, or move the group to it |
 //! | the volume is being opened | The promotion waits, as a primary without a device |
 //! | the same, after this server was cut off while it served | The promotion fails if other servers could serve, so that the group moves. The next owner waits, so an outage of the whole network does not use up the group's failovers |
 
@@ -36,6 +37,15 @@ impl fmt::Display for Shortfall {
     }
 }
 
+/// How far the alert about the present shortfall has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ShortfallAlert {
+    None,
+    /// It was seen once. That is no reason for an alert, because each promotion and adoption begins with a shortfall.
+    Pending,
+    Raised(Shortfall),
+}
+
 impl Mirror {
     /// `None` unless this server is the primary, or is becoming that.
     #[doc(hidden)]
@@ -53,6 +63,10 @@ impl Mirror {
         let mut actions = Vec::new();
         let Some(shortfall) = self.shortfall() else { return actions };
         if shortfall.is_in_use {
+            if self.can_keep_reading() {
+                self.short_since = None;
+                return actions;
+            }
             let timeout = if peer_timeout.is_zero() { DEFAULT_TIMEOUT } else { peer_timeout };
             if now.since(*self.short_since.get_or_insert(now)) < timeout {
                 return actions;
@@ -69,6 +83,34 @@ impl Mirror {
         self.fail_io(&mut actions);
         self.reconcile(&mut actions);
         actions
+    }
+
+    /// The shortfall that needs an alert now, if any. A start that only waits for a resync, as of a new disk, needs none.
+    /// To be called about once a second.
+    #[doc(hidden)]
+    pub fn take_shortfall_alert(&mut self) -> Option<Shortfall> {
+        let has_waited = self.tenure.as_ref().is_some_and(|tenure| tenure.waited);
+        let shortfall = self.shortfall().filter(|it| it.is_in_use || has_waited && self.reaches_too_few());
+        let before = self.shortfall_alert;
+        self.shortfall_alert = match (before, shortfall) {
+            (_, None) => ShortfallAlert::None,
+            (ShortfallAlert::None, Some(_)) => ShortfallAlert::Pending,
+            (_, Some(shortfall)) => ShortfallAlert::Raised(shortfall),
+        };
+        shortfall.filter(|_| before != ShortfallAlert::None && before != self.shortfall_alert)
+    }
+
+    /// Whether the shortfall holds up no client, and can end without a restart.
+    fn can_keep_reading(&self) -> bool {
+        self.has_no_pending_write
+            && self.disk == OwnDisk::Works
+            && self.tenure.as_ref().is_some_and(|tenure| tenure.ends.is_none())
+            && !self.keeps_running_peer_good()
+    }
+
+    /// Whether a peer stays up to date that is unreachable although its server is up.
+    fn keeps_running_peer_good(&self) -> bool {
+        self.rules.peers.difference(&self.away).any(|peer| self.stays_good(peer))
     }
 
     /// Forgets a shortfall that has ended, and that this server was cut off once another owns the group.
@@ -95,7 +137,7 @@ impl Mirror {
     fn must_give_way(&self) -> bool {
         self.may_give_way()
             && self.tenure.as_ref().is_some_and(|tenure| tenure.waited)
-            && self.rules.peers.difference(&self.away).any(|peer| self.stays_good(peer))
+            && self.keeps_running_peer_good()
     }
 
     /// Whether this server was cut off, and enough of its peers are up to run the group without it.

@@ -45,7 +45,7 @@ pub(super) enum EpochStorage {
     Yes,
 }
 
-/// The state of the block device.
+/// The progress of `Attach` and `Detach`. With `withholds_device`, they only change the role of the data path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Device {
     None,

@@ -72,6 +72,11 @@ pub enum Hazard {
         database: ResourceName,
         slot: String,
     },
+    /// The cause of the hazard before it: a group would have fewer up-to-date replicas than `min_replicas`.
+    #[doc(hidden)]
+    TooFewReplicas {
+        group: GroupName,
+    },
 }
 
 display_stable!(Hazard);
@@ -131,6 +136,9 @@ impl Worded for Hazard {
                     slot,
                     server
                 )
+            }
+            Self::TooFewReplicas { group } => {
+                sentence!(wording, "{group} would have fewer replicas than min_replicas (TSK-1873)", group)
             }
             Self::Rejected { group, server, rejection } => {
                 sentence!(

@@ -71,6 +71,7 @@ pub fn assess(snapshot: &ClusterSnapshot, commands: Vec<Command>) -> Assessment 
     if hazards.iter().all(|hazard| trial.is_refused_by_registry(hazard)) {
         hazards.clear();
     }
+    let hazards = hazards.into_iter().flat_map(|hazard| trial.with_missing_replicas(hazard)).collect();
     Assessment { commands, hazards }
 }
 
@@ -271,6 +272,21 @@ impl<'a> Trial<'a> {
             min_replicas::falls_below(before, after, group)
                 .then(|| Hazard::Stops { group: group.clone(), server })
         })
+    }
+
+    /// A hazard, followed by its cause if that is `min_replicas`.
+    fn with_missing_replicas(&self, hazard: Hazard) -> impl Iterator<Item = Hazard> + use<> {
+        let (before, after) = (&self.snapshot.state, &self.end.state);
+        let cause = match &hazard {
+            Hazard::Stops { group, .. } | Hazard::DoesNotStart { group }
+                if min_replicas::lacks_servers(after, group)
+                    || min_replicas::falls_below(before, after, group) =>
+            {
+                Some(Hazard::TooFewReplicas { group: group.clone() })
+            }
+            _ => None,
+        };
+        [hazard].into_iter().chain(cause)
     }
 
     /// The logical slots that a database would leave behind on a server that is still up.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{Change, invariants};
 use crate::{
-    config::{ClusterConfig, GroupConfig, MirrorAreas, ResourceKind},
+    config::ClusterConfig,
     ids::{Epoch, Generation, GroupName, Revision, ServerName, VolumeName},
     mirror::{
         group::{GroupReplicas, backs_diskless_primary, offline_source, only_complete_server},
@@ -16,7 +16,7 @@ use crate::{
     },
     registry::{
         Key, Level, Refusal,
-        mirror::{ForcedReplica, Verification, Volume, VolumeCommand, configured_volume},
+        mirror::{ForcedReplica, Verification, Volume, VolumeCommand, areas_of, configured_volume},
     },
 };
 
@@ -375,13 +375,6 @@ impl Change<'_> {
         }
         let item = self.updated_item(volume, Key::Volume(name.clone()), |state| state.volumes.get(name));
         self.state.volumes.insert(name.clone(), item);
-    }
-}
-
-fn areas_of(group: &GroupConfig, volume: &VolumeName, server: &ServerName) -> Option<MirrorAreas> {
-    match &group.resources.get(&volume.as_str().into())?.kind {
-        ResourceKind::MirrorDisk(disk) => Some(disk.areas(server)),
-        _ => None,
     }
 }
 

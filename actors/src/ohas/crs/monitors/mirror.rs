@@ -60,8 +60,7 @@ pub fn copy(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     if let Some(why) = report.refusal() {
         return about(&name, unhealthy(why));
     }
-    let warning =
-        mirrors.shortfall(&name).map(|shortfall| shortfall.to_string()).or_else(|| report.warning());
+    let warning = mirrors.min_replicas_problem(&registry, &name).or_else(|| report.warning());
     about(&name, warning.filter(|_| outcome == healthy()).map_or(outcome, ProbeOutcome::Doubtful))
 }
 

@@ -14,18 +14,20 @@ impl State {
         machine.min_replicas = needed;
     }
 
-    /// Once a second. A shortfall is an event only when it is seen twice, because each promotion begins with one.
+    /// Once a second.
     pub(super) fn watch_shortfall(&mut self) {
         let (Some(machine), Some(config)) = (&mut self.machine, &self.config) else { return };
         machine.away = down_peers(&self.context.state(), &machine.rules.peers);
-        let shortfall = machine.shortfall();
+        let report = self.volume_slot.path().and_then(|path| path.report());
+        machine.has_no_pending_write = report.is_some_and(|it| it.has_no_pending_write);
+        // No start waits for an offline resync.
+        let shortfall = machine.shortfall().filter(|_| self.offline_epoch.is_none());
+        let alert = machine.take_shortfall_alert().and(shortfall);
         let actions = machine.time_shortfall(self.context.ports.clock.now(), config.disk.peer_timeout);
-        let before = std::mem::replace(&mut self.volume_slot.inner().shortfall, shortfall);
-        let lasting = shortfall.filter(|_| before.is_some());
-        if let Some(shortfall) = lasting.filter(|_| lasting != self.reported_shortfall) {
+        self.volume_slot.inner().shortfall = shortfall;
+        if let Some(shortfall) = alert {
             self.emit_event("mirror-too-few-replicas", shortfall.to_string());
         }
-        self.reported_shortfall = lasting;
         if let Some(shortfall) = shortfall.filter(|it| it.is_in_use && !actions.is_empty()) {
             self.volume_slot.inner().end_use(&shortfall.to_string());
         }

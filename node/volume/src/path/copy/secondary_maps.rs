@@ -1,7 +1,7 @@
 //! The dirty maps that a secondary keeps for the other secondaries (R62).
 //!
 //! Every replica marks each change of its own data for every other replica, until it is told that the other has the same.
-//! So the maps of any two replicas together cover all that differs between them, whoever was primary meanwhile.
+//! So the maps of any two replicas together cover all that differs between them, whichever server was the primary meanwhile.
 
 use std::sync::Arc;
 

@@ -2,7 +2,10 @@
 //!
 //! The request itself completes first, and unlocks its range. So a resync can copy it to the replica that it waits for.
 
-use std::cell::Cell;
+use std::{
+    cell::Cell,
+    sync::atomic::{AtomicUsize, Ordering},
+};
 
 use tasuki_core::mirror::state::PeerMode;
 
@@ -27,6 +30,22 @@ impl Minimum {
     /// At the end of a term, so that the next one begins without writes to flush.
     pub(super) fn forget_writes(&self) {
         self.flushed_events.set(self.write_events.get());
+    }
+}
+
+/// Counts a request while it lives. The node fails the I/O only if a request waits.
+struct PendingWrite<'a>(&'a AtomicUsize);
+
+impl<'a> PendingWrite<'a> {
+    fn begin(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for PendingWrite<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -63,6 +82,7 @@ impl Engine {
         write: impl Future<Output = Result<(), BlockError>>,
     ) -> Result<(), BlockError> {
         self.minimum.count_write_event();
+        let _pending = PendingWrite::begin(&self.shared.pending_writes);
         let result = match write.await {
             Ok(()) => self.await_enough_replicas().await,
             failed => failed,
@@ -71,10 +91,11 @@ impl Engine {
         result
     }
 
-    /// A client's flush. It is not held if it covers no write: the kernel sends one when it removes an unused device.
+    /// A client's flush. It is not held if it covers no write, because a service that only reads may still flush.
     pub(super) async fn flush_on_enough_replicas(&self) -> Result<(), BlockError> {
         let Minimum { write_events, flushed_events, .. } = &self.minimum;
         let covered = write_events.get();
+        let _pending = PendingWrite::begin(&self.shared.pending_writes);
         self.flush().await?;
         if covered > flushed_events.get() {
             self.await_enough_replicas().await?;

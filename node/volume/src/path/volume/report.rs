@@ -1,6 +1,6 @@
 //! A volume's snapshots, and the rest of its report.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, PoisonError, atomic::Ordering};
 
 use futures::FutureExt as _;
 use tasuki_core::{
@@ -38,6 +38,7 @@ impl Volume {
         report.peers_on_changed_devices.clone_from(&activity.peers_on_changed_devices);
         report.outvoted.clone_from(&activity.outvoted);
         report.knows_min_replicas = true;
+        report.has_no_pending_write = self.shared.pending_writes.load(Ordering::Relaxed) == 0;
         report
     }
 

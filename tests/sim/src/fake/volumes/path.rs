@@ -246,6 +246,7 @@ impl VolumePath for Path {
     fn report(&self) -> Option<ReplicaReport> {
         let mut report = ReplicaReport::default();
         report.knows_min_replicas = true;
+        report.has_no_pending_write = self.live(|live| Arc::strong_count(&live.pending_writes)) == Some(1);
         Some(report)
     }
 
