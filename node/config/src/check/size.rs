@@ -43,7 +43,7 @@ pub(crate) fn check(reading: &Reading, draft: &Draft, stored: Option<&ClusterCon
         Size::of(
             stored.groups.values().map(|group| group.resources.len()),
             stored.resources.values().map(|resource| &resource.cardinality),
-            stored.servers.len(),
+            draft.servers.len(), // so that a server can be added
         )
     });
     let excess = [
