@@ -75,22 +75,19 @@ impl App {
             })
         };
         let lacks = lacks.into_iter().filter(|(peer, _)| !is_mere_mark(peer));
-        let mut parts: Vec<_> = lacks.map(|(peer, ranges)| (peer, ranges, false)).collect();
-        // One server lists what verifications have found: the primary, or else the first good replica.
-        let outvoted = outvoted_replicas(state, volume);
-        if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me) {
-            let peers = differing_peers(&me, &group.servers, &outvoted).into_iter();
-            parts.extend(
-                peers.map(|peer| (peer.clone(), known_differences(state, volume, own.as_ref()), true)),
-            );
-        }
         let mut all = Vec::new();
-        for (peer, ranges, mismatch) in parts.into_iter().filter(|(_, ranges, _)| !ranges.is_empty()) {
-            all.push(Difference {
-                lacks: Some(peer),
-                mismatch,
-                ..self.describe_ranges(&disk, is_open, ranges).await
-            });
+        for (peer, ranges) in lacks.filter(|(_, ranges)| !ranges.is_empty()) {
+            all.push(Difference { lacks: Some(peer), ..self.describe_ranges(&disk, is_open, ranges).await });
+        }
+        // One server lists what verifications have found: the primary, or else the first good replica.
+        let ranges = known_differences(state, volume, own.as_ref());
+        if facts.and_then(|facts| facts.owner.as_ref().or(facts.good.first())) == Some(&me)
+            && !ranges.is_empty()
+        {
+            let found = self.describe_ranges(&disk, is_open, ranges).await;
+            for peer in differing_peers(&me, &group.servers, &outvoted_replicas(state, volume)) {
+                all.push(Difference { lacks: Some(peer.clone()), mismatch: true, ..found.clone() });
+            }
         }
         let bad_blocks = mirrors.report(volume).unwrap_or_default().bad_blocks;
         if !bad_blocks.is_empty() {
@@ -132,7 +129,7 @@ impl App {
     }
 }
 
-/// The peers whose replicas differ from this server's. Unless a verification has outvoted only peers, that may be any.
+/// The peers whose replicas may differ from this server's. Unless a verification has outvoted only peers, that may be any.
 fn differing_peers<'a>(
     me: &ServerName,
     servers: &'a [ServerName],

@@ -13,7 +13,9 @@ pub(super) fn render(parts: &[Difference]) -> String {
     if parts.is_empty() {
         return "no known differences between the replicas".to_owned();
     }
-    parts.iter().map(render_difference).collect::<Vec<_>>().join("\n")
+    // The ranges are known only for all replicas together.
+    let verb = if parts.iter().filter(|part| part.mismatch).count() > 1 { "may differ" } else { "differ" };
+    parts.iter().map(|part| render_difference(part, verb)).collect::<Vec<_>>().join("\n")
 }
 
 /// Renders offsets and lengths, each on a new line.
@@ -26,12 +28,12 @@ pub(super) fn render_ranges(ranges: &[(u64, u64)]) -> String {
     text
 }
 
-fn render_difference(part: &Difference) -> String {
+fn render_difference(part: &Difference, verb: &str) -> String {
     let Some(target) = &part.lacks else { return format!("{}: {}", part.server, part.note) };
     let ranges = if part.places_in_all == 1 { "range" } else { "ranges" };
     let mut text = if part.mismatch {
         let (server, amount) = (&part.server, amount(&part.places));
-        format!("the replicas on {server} and {target} differ: {amount}{}", render_ranges(&part.places))
+        format!("the replicas on {server} and {target} {verb}: {amount}{}", render_ranges(&part.places))
     } else {
         format!(
             "{} has {} in {} {ranges} that {target} may lack",
@@ -78,6 +80,8 @@ mod tests {
             render(&[Difference { mismatch: true, ..kiki.clone() }]),
             "the replicas on kiki and lala differ: 8.0 KiB in 1 range\n  8.0 KiB at byte 0\n  1 file (ext4)\n    /a"
         );
+        let with = |peer: &str| Difference { mismatch: true, lacks: Some(peer.into()), ..kiki.clone() };
+        assert!(render(&[with("lala"), with("mimi")]).contains("kiki and mimi may differ"));
         let lala = Difference::unknown("lala".into(), "it is off".into());
         assert_eq!(
             render(&[kiki, lala]),
