@@ -155,7 +155,7 @@ pub struct Shared {
     /// Events for the volume's owner.
     pub events: mpsc::UnboundedSender<VolumeEvent>,
     pub counters: Counters,
-    /// The writes, trims, zeroings and flushes of clients that are in progress or held.
+    /// The writes, flushes, repairs and resizes that are in progress or held.
     pub(super) pending_writes: AtomicUsize,
     status: Mutex<Status>,
     limits: Mutex<Limits>,

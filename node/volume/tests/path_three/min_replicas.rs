@@ -5,7 +5,10 @@ use tasuki_volume::block::Request;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::path_common::{begin_durable, begin_flush, until};
+use crate::{
+    path_bad_blocks::decay,
+    path_common::{begin_durable, begin_flush, until},
+};
 
 /// A primary with `min_replicas = 2` that has gone on without both peers.
 async fn alone() -> (Three, VolumeHandle) {
@@ -106,5 +109,22 @@ fn r63_a_held_write_fails_when_the_volume_is_closed() {
         three.servers[0].volume.become_secondary().await.unwrap();
         assert_eq!(held.await.unwrap(), Err(BlockError::Io));
         assert!(is_idle());
+    });
+}
+
+#[test]
+fn a_read_that_repairs_a_block_counts_as_a_write_while_it_waits_for_a_lost_peer() {
+    run(async {
+        let three = Three::new().await;
+        let volume = &three.servers[0].volume;
+        volume.set_min_replicas(3);
+        let handle = three.promote(0, 1, &[1, 2]).await;
+        decay(&three.servers[0].data, 5..6);
+        volume.disconnect(three.name(1));
+        until(|| volume.view().frozen).await;
+        let (answer, mut repaired) = oneshot::channel();
+        handle.requests.send(Request::Read { offset: 5 * EXTENT, length: 4096, answer }).await.unwrap();
+        until(|| !volume.report().has_no_pending_write).await;
+        assert!(repaired.try_recv().is_err());
     });
 }

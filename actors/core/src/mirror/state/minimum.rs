@@ -100,11 +100,11 @@ impl Mirror {
         shortfall.filter(|_| before != ShortfallAlert::None && before != self.shortfall_alert)
     }
 
-    /// Whether the shortfall holds up no client, and can end without a restart.
+    /// Whether the shortfall holds up no client, no adoption and no stop, and can end without a restart.
     fn can_keep_reading(&self) -> bool {
         self.has_no_pending_write
             && self.disk == OwnDisk::Works
-            && self.tenure.as_ref().is_some_and(|tenure| tenure.ends.is_none())
+            && self.tenure.as_ref().is_some_and(|tenure| tenure.promoted && tenure.ends.is_none())
             && !self.keeps_running_peer_good()
     }
 

@@ -100,6 +100,7 @@ impl Engine {
     /// write, so the activity log covers it. The caller must hold no range, and must not be cancelled.
     pub(in crate::path) async fn repair_block(self: &Rc<Self>, block: u64) -> Result<Bytes, BlockError> {
         let offset = block * BLOCK_SIZE;
+        let _pending = self.pending_write();
         let _no_write_in_flight = self.ranges.hold(offset, offset + BLOCK_SIZE).await;
         let content = self.current_block(offset).await?;
         self.change_locked(offset, Change::Bytes(content.clone()), Barrier::Awaited, None).await?;

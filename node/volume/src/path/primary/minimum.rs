@@ -33,15 +33,7 @@ impl Minimum {
     }
 }
 
-/// Counts a request while it lives. The node fails the I/O only if a request waits.
 struct PendingWrite<'a>(&'a AtomicUsize);
-
-impl<'a> PendingWrite<'a> {
-    fn begin(count: &'a AtomicUsize) -> Self {
-        count.fetch_add(1, Ordering::Relaxed);
-        Self(count)
-    }
-}
 
 impl Drop for PendingWrite<'_> {
     fn drop(&mut self) {
@@ -50,6 +42,13 @@ impl Drop for PendingWrite<'_> {
 }
 
 impl Engine {
+    /// Counts an operation until the result is dropped. Every operation that can wait for a lost peer while a client
+    /// waits for it must do this, because the node times a shortfall out only while one is counted.
+    pub(in crate::path) fn pending_write(&self) -> impl Drop + '_ {
+        self.shared.pending_writes.fetch_add(1, Ordering::Relaxed);
+        PendingWrite(&self.shared.pending_writes)
+    }
+
     pub fn set_min_replicas(&self, replicas: usize) {
         self.minimum.replicas.set(replicas);
         self.look_again();
@@ -82,7 +81,7 @@ impl Engine {
         write: impl Future<Output = Result<(), BlockError>>,
     ) -> Result<(), BlockError> {
         self.minimum.count_write_event();
-        let _pending = PendingWrite::begin(&self.shared.pending_writes);
+        let _pending = self.pending_write();
         let result = match write.await {
             Ok(()) => self.await_enough_replicas().await,
             failed => failed,
@@ -91,11 +90,11 @@ impl Engine {
         result
     }
 
-    /// A client's flush. It is not held if it covers no write, because a service that only reads may still flush.
+    /// A client's flush. If it covers no write, it does not wait for a resync.
     pub(super) async fn flush_on_enough_replicas(&self) -> Result<(), BlockError> {
         let Minimum { write_events, flushed_events, .. } = &self.minimum;
         let covered = write_events.get();
-        let _pending = PendingWrite::begin(&self.shared.pending_writes);
+        let _pending = self.pending_write();
         self.flush().await?;
         if covered > flushed_events.get() {
             self.await_enough_replicas().await?;

@@ -70,6 +70,7 @@ impl Engine {
         if geometry.size <= self.geometry.get().size {
             return Ok(self.geometry.get().size);
         }
+        let _pending = self.pending_write();
         let _nobody_writes = self.ranges.hold(0, u64::MAX).await;
         // Unflushed writes are tracked in extents of the old size.
         self.flush().await.map_err(|why| PathError::Disk(why.to_string()))?;

@@ -105,6 +105,7 @@ impl Repair {
         // In its own task, which keeps the range locked even if the verification is cancelled.
         let (engine, (done, written)) = (engine.clone(), oneshot::channel());
         work(async move {
+            let _pending = engine.pending_write();
             let writes = right
                 .into_iter()
                 .map(|(at, bytes)| engine.change_locked(at, Change::Bytes(bytes), Barrier::None, None));
