@@ -223,4 +223,12 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
     await_online();
     write("again").unwrap();
     assert!((0..2).all(|server| fs::read(disk.data_area(server)).unwrap().starts_with(b"again")));
+
+    // With a `peer_timeout` that outlasts the detection, an idle service keeps running.
+    disk.push("min_replicas = 2").unwrap();
+    await_online();
+    cluster.power_off(1).unwrap();
+    says(&["status"], "so its writes may block");
+    let stop = succeeded(&cluster.tasuki(0, &["group", "stop", "raw-group"]).unwrap()).unwrap_err();
+    assert!(stop.to_string().contains("would discard the writes that are only in its cache"), "{stop}");
 }

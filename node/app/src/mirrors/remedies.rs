@@ -50,7 +50,7 @@ pub fn remedy(problem: &str) -> Option<&'static str> {
             "`tasuki mirror verify NAME` repairs what another replica has; `tasuki mirror differences NAME` names the files of the rest"
         }
         "TSK-1873" => {
-            "bring back another replica; to continue with fewer, run `tasuki resource modify NAME --attr min_replicas=1` for each disk of the group that has this key"
+            "wait for a resync that is running, or bring back another replica; to continue with fewer, run `tasuki resource modify NAME --attr min_replicas=1` for each disk of the group that has this key"
         }
         "TSK-1874" => {
             "move the group to another server, and then restart the whole `tasuki` service on this one"

@@ -35,7 +35,7 @@ pub fn status(volumes: &[VolumeStatus], color: bool) -> String {
         let frozen = volume.copies.iter().find(|copy| copy.here.as_ref().is_some_and(|here| here.frozen));
         if let Some(copy) = frozen {
             text += &format!(
-                "writes to {} are blocked on {} until a replica returns, or the cluster continues without it\n",
+                "writes to {} are blocked on {}, which has lost a replica\n",
                 volume.name, copy.server
             );
         }

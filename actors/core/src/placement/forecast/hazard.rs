@@ -77,6 +77,11 @@ pub enum Hazard {
     TooFewReplicas {
         group: GroupName,
     },
+    /// A running group would be stopped while `min_replicas` blocks its writes, so its file system could not write its cache.
+    #[doc(hidden)]
+    LosesCachedWrites {
+        group: GroupName,
+    },
 }
 
 display_stable!(Hazard);
@@ -137,6 +142,11 @@ impl Worded for Hazard {
                     server
                 )
             }
+            Self::LosesCachedWrites { group } => sentence!(
+                wording,
+                "stopping {group} would discard the writes that are only in its cache, unless you lower min_replicas first (TSK-1873)",
+                group
+            ),
             Self::TooFewReplicas { group } => {
                 sentence!(wording, "{group} would have fewer replicas than min_replicas (TSK-1873)", group)
             }

@@ -1,6 +1,6 @@
 //! Judges an operator's request before it is proposed: would it lose a quorum that something needs, stop a group that
 //! it does not name, move a group to a replica that is known to differ or to a server that is not ready, repeat a stop that
-//! has failed, lose a logical replication slot, or miss its aim?
+//! has failed, lose a logical replication slot or cached writes, or miss its aim?
 //!
 //! A switchover is no hazard, because it is the purpose of a shutdown, a standby or a change of pools. Neither is
 //! anything that would also happen without the request. `apply` cannot make this judgement: it must give the same
@@ -20,7 +20,7 @@ use crate::{
         replica_sets::are_in_majority,
     },
     placement::{board::Board, constraint::Rejection},
-    registry::{Command, Refusal, State, postgresql::Database},
+    registry::{Command, Refusal, State, postgresql::Database, state::GroupState},
 };
 
 /// The judgement of a request.
@@ -179,6 +179,7 @@ impl<'a> Trial<'a> {
         let mut side_effects = self.side_effects();
         side_effects.extend(self.moves_to_differing_replicas());
         side_effects.extend(self.waits_for_resyncs());
+        side_effects.extend(self.stops_with_blocked_writes());
         side_effects.extend(self.unready_starts());
         side_effects.extend(self.failing_stops());
         side_effects.extend(self.lost_slots());
@@ -198,7 +199,9 @@ impl<'a> Trial<'a> {
                 baseline.online.get(group) != Some(server)
             }
             Hazard::NotReady(finding) => !finding.groups.iter().any(|group| interrupted.contains(group)),
-            Hazard::MemberDoesNotStop { group, .. } => !self.is_released(group, &baseline),
+            Hazard::MemberDoesNotStop { group, .. } | Hazard::LosesCachedWrites { group } => {
+                !self.is_released(group, &baseline)
+            }
             _ => true,
         });
         if side_effects.is_empty() && self.shuts_down_idle_cluster(&baseline) {
@@ -272,6 +275,19 @@ impl<'a> Trial<'a> {
             min_replicas::falls_below(before, after, group)
                 .then(|| Hazard::Stops { group: group.clone(), server })
         })
+    }
+
+    /// The groups that the request stops while they are online with too few replicas to write.
+    fn stops_with_blocked_writes(&self) -> impl Iterator<Item = Hazard> {
+        let state = &self.snapshot.state;
+        let online = state.groups.iter().filter(|(_, entry)| {
+            entry.current_report().is_some_and(|report| report.value.state == GroupState::Online)
+        });
+        online
+            .filter(|(group, _)| {
+                self.is_released(group, &self.end) && min_replicas::lacks_replicas(state, group)
+            })
+            .map(|(group, _)| Hazard::LosesCachedWrites { group: group.clone() })
     }
 
     /// A hazard, followed by its cause if that is `min_replicas`.
