@@ -188,6 +188,17 @@ impl Lifecycle {
             .map(|(name, r)| (name, r.state, r.missing.as_ref().unwrap_or(&r.detail).as_str()))
     }
 
+    /// Like [`Self::resources`], for the owner's report. A resource that waits for the stop before its retry is pending,
+    /// because the registry would record a reported failure a second time.
+    #[doc(hidden)]
+    pub fn reported_resources(&self) -> impl Iterator<Item = (&ResourceName, ResourceState, &str)> {
+        self.resources().map(|(name, state, detail)| {
+            let is_retried = state == ResourceState::OnlineFailure
+                && self.resources.get(name).is_some_and(|resource| resource.is_retried);
+            (name, if is_retried { ResourceState::OnlinePending } else { state }, detail)
+        })
+    }
+
     /// The time of the next automatic attempt; `None` if the group has not failed, or has failed permanently.
     #[must_use]
     pub fn next_try(&self) -> Option<Timestamp> {

@@ -53,6 +53,7 @@ impl Lifecycle {
             if kind == FailureKind::Ended && config.kind.is_storage() {
                 // Its dependants stop first, and start again after it.
                 resource.set(ResourceState::OnlineFailure, why, now);
+                resource.is_retried = true;
                 self.restart.extend(self.order.with_dependents(std::slice::from_ref(name)));
             } else {
                 resource.set(ResourceState::OnlinePending, why, now);
@@ -71,7 +72,7 @@ impl Lifecycle {
         if !is_to_stop && !self.needs_stop_before_start(name) {
             actions.push(Action::Start(name.clone()));
         } else if let Some(resource) = self.resources.get_mut(name) {
-            resource.state = ResourceState::OnlineFailure;
+            (resource.state, resource.is_retried) = (ResourceState::OnlineFailure, true);
             self.restart.insert(name.clone());
         }
     }

@@ -38,6 +38,8 @@ pub(super) struct Resource {
     pub was_active: bool,
     /// It was up, and a local restart is bringing it back. The failure of another member does not hold that up.
     pub is_recovering: bool,
+    /// Its present failure is counted as a retry, which begins with a stop.
+    pub is_retried: bool,
     /// A push has added it, and it has not been started yet.
     pub is_new: bool,
     /// Set while a non-critical member waits after a failure.
@@ -69,6 +71,7 @@ impl Resource {
             awaits_needs: false,
             was_active: false,
             is_recovering: false,
+            is_retried: false,
             is_new: false,
             pause: None,
         }
@@ -97,6 +100,7 @@ impl Resource {
         }
         (self.state, self.detail) = (state, detail.into());
         (self.due, self.patience, self.awaits_needs, self.pause) = (None, None, false, None);
+        self.is_retried = false;
         self.is_recovering &= !is_up_state(state);
         self.is_new &= state == ResourceState::Offline;
         if !is_up_state(state) {

@@ -147,6 +147,30 @@ fn r34_users_of_a_disk_lost_with_the_node_stop_before_it_returns() {
 }
 
 #[test]
+fn a_lost_disk_is_reported_as_failed_only_if_no_retry_was_counted() {
+    let reported =
+        |group: &Lifecycle| group.reported_resources().find(|(name, ..)| name.as_str() == "md").unwrap().1;
+    let lost = || Event::Ended("md".into(), "the device is gone".into());
+    let mut group = group_with_a_disk();
+    run_scenario(
+        &mut group,
+        &[(begin(&["ip", "md", "db"]), "report"), (lost(), "count md, stop db, report")],
+    );
+    assert_eq!(reported(&group), ResourceState::OnlinePending);
+    let mut released = group.clone();
+    released.on(Event::Release, Timestamp(1));
+    assert_eq!(
+        reported(&released),
+        ResourceState::OnlinePending,
+        "a failure now would count as a failed start"
+    );
+    for event in [stopped("db"), stopped("md"), started("md"), started("db"), lost()] {
+        group.on(event, Timestamp(1));
+    }
+    assert_eq!(reported(&group), ResourceState::OnlineFailure);
+}
+
+#[test]
 fn a_disk_that_is_lost_takes_its_programs_along_and_brings_them_back() {
     let mut group = group_with_a_disk();
     run_scenario(

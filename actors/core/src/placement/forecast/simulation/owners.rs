@@ -201,7 +201,7 @@ impl<'a> Simulation<'a> {
     fn report(&mut self, group: &GroupName) {
         let Some(owner) = self.owners.get(group) else { return };
         let since = self.wall();
-        let resources = owner.lifecycle.resources().map(|(name, state, detail)| {
+        let resources = owner.lifecycle.reported_resources().map(|(name, state, detail)| {
             (name.clone(), ResourceReport { state, detail: detail.to_owned(), since })
         });
         let report = GroupReport {

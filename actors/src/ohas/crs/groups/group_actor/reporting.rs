@@ -212,7 +212,7 @@ impl State {
         let wall = self.context.ports.clock.wall();
         let next_try = self.retry_hint(wall);
         let before = self.reporting.last.as_ref();
-        let resources = self.lifecycle.resources().map(|(name, state, detail)| {
+        let resources = self.lifecycle.reported_resources().map(|(name, state, detail)| {
             let same = before.and_then(|b| b.resources.get(name)).filter(|r| r.state == state);
             let since = same.map_or(wall, |r| r.since);
             let failed = self.lifecycle.failed().is_some_and(|failed| failed.resource == *name);
