@@ -10,7 +10,7 @@ use tasuki_core::{
     ids::{GroupName, ResourceName, ServerName},
     internal::{
         added_keys::{AddedKeys as _, ResourceKeys},
-        min_replicas::lacks_replicas,
+        min_replicas::{lacks_replicas, needs_every_server},
         non_critical::{MemberPolicy, policies_of},
         placement::{Wait, WaitReason, waits_of},
         rehearsal::{Part, Readiness, ServerFinding},
@@ -154,8 +154,10 @@ pub fn explain(state: &State, name: &GroupName) -> Result<Explanation, AppError>
     because.extend(member_rules(state, name));
     if entry.ownership.value.owner.is_some() && lacks_replicas(state, name) {
         because.push(say!(
-            "it cannot start or write until min_replicas replicas are up to date; see `tasuki mirror status`"
+            "its start and its writes may block until min_replicas replicas are up to date; see `tasuki mirror status`"
         ));
+    } else if needs_every_server(state, name) {
+        because.push(say!("it can move, but min_replicas stops its writes while any of its servers is down"));
     }
     because.extend(postgresql::records(state, name));
     if let Some(owner) = &entry.ownership.value.owner {

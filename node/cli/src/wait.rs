@@ -7,15 +7,17 @@ use std::{
 };
 
 use tasuki_app::{AppError, status::GroupStatus, wall_now};
-use tasuki_core::ids::GroupName;
+use tasuki_core::{ids::GroupName, verdict::EvidenceKind};
 use tasuki_rpc::client::Goal;
 use tasuki_system::sanitise::harmless;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Context;
 
 /// The exit code after Ctrl-C.
 const EXIT_INTERRUPTED: u8 = 130;
+/// How long the search for its cause may delay the error of a timeout.
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Waits until the group reaches its goal or fails to, the limit passes, or Ctrl-C is pressed.
 pub(super) async fn wait_for_group(
@@ -59,7 +61,41 @@ pub(super) async fn wait_for_groups(
     };
     let names: Vec<&str> = goals.iter().map(|(group, _)| group.as_str()).collect();
     let late = format!("group {} has not reached the requested state", names.join(", "));
-    wait_interruptibly(context, limit, &late, hint, waiting).await
+    let explained = async {
+        tokio::select! {
+            reached = waiting => reached,
+            never = announce_wait_for_replicas(context, goals) => never,
+        }
+    };
+    match wait_interruptibly(context, limit, &late, hint, explained).await {
+        Err(AppError::TookTooLong(late)) => {
+            let cause = timeout(CAUSE_TIMEOUT, wait_for_replicas(context, goals)).await.ok().flatten();
+            Err(AppError::TookTooLong(late + &cause.map(|it| format!(": {it}")).unwrap_or_default()))
+        }
+        outcome => outcome,
+    }
+}
+
+/// Says once, also without a terminal, that a start waits for `min_replicas`, because that wait has no timeout.
+async fn announce_wait_for_replicas(context: &Context, goals: &[(GroupName, Goal)]) -> ! {
+    // The pause grows, because the status of a large cluster is expensive.
+    let mut pause = Duration::from_secs(1);
+    loop {
+        sleep(pause).await;
+        if let Some(cause) = wait_for_replicas(context, goals).await {
+            ProgressLine::clear(context.out.json);
+            context.out.say(&cause);
+            std::future::pending::<()>().await;
+        }
+        pause = pause.saturating_mul(2);
+    }
+}
+
+/// The status's sentence, if the start of one of these groups waits for `min_replicas` now.
+async fn wait_for_replicas(context: &Context, goals: &[(GroupName, Goal)]) -> Option<String> {
+    let report = context.target_node().connect().await.ok()?.cluster_report().await.ok()?;
+    let mut waiting = report.services.into_iter().filter(|it| it.kind == EvidenceKind::AwaitsReplicas);
+    waiting.find(|service| goals.iter().any(|(group, _)| *group == service.group)).map(|it| it.evidence)
 }
 
 /// Awaits `waiting` for at most `limit`; `None` after Ctrl-C.
@@ -120,6 +156,13 @@ impl ProgressLine {
             eprint!("\r\u{1b}[K{}", harmless(text, false));
             let _ = std::io::stderr().flush();
             text.clone_into(&mut self.last);
+        }
+    }
+
+    /// Makes room for a message while another part of the command shows a line.
+    fn clear(json: bool) {
+        if Self::new(json).shown {
+            eprint!("\r\u{1b}[K");
         }
     }
 

@@ -130,7 +130,13 @@ pub const KINDS: &[Kind] = &[
     server_event("fence-not-lifted", Warning, "TSK-1735", true),
     server_event("mirror-not-open", Error, "TSK-1808", true),
     server_event("mirror-device-lost", Error, "TSK-1839", true),
-    server_event("mirror-too-few-replicas", Error, "TSK-1873", true),
+    server_condition(
+        "mirror-too-few-replicas",
+        "mirror-enough-replicas",
+        AlertReporter::Each,
+        Error,
+        "TSK-1873",
+    ),
     server_event("mirror-ended", Warning, "TSK-1870", false),
     server_event("mirror-not-saved", Warning, "TSK-1860", false),
 ];

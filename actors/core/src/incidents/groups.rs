@@ -7,9 +7,12 @@ use std::time::Duration;
 
 use super::{Cause, FLAP_WINDOW, Outage, Phase, earlier, later, log::PendingFailure, tracker::Tracker};
 use crate::{
-    config::MonitorConfig,
+    config::{MonitorConfig, ResourceKind},
     ids::{GroupName, MonitorName, ResourceName, ServerName},
-    internal::non_critical::{checks_non_critical, is_non_critical, recovers_non_critical},
+    internal::{
+        min_replicas::{awaited_servers, write_timeout},
+        non_critical::{checks_non_critical, is_non_critical, recovers_non_critical},
+    },
     monitor::checked_service::Watched,
     reason::Reason,
     registry::state::{
@@ -139,10 +142,27 @@ impl Tracker<'_> {
             self.log.failed_checks.insert(group.clone(), monitor.clone());
         }
         if self.incident_of(group).is_none() {
-            let id = self.incident_for(cause, since);
+            let (id, since) = self
+                .loss_of_needed_replica(&cause, since)
+                .unwrap_or_else(|| (self.incident_for(cause, since), since));
             self.join(id, group, since);
         }
         self.incident_of(group)
+    }
+
+    /// If a mirrored disk has failed because `min_replicas` needs a lost server (R63): the incident of that server, and
+    /// since when the disk's writes were blocked.
+    fn loss_of_needed_replica(&self, cause: &Cause, failed: WallTime) -> Option<(u64, WallTime)> {
+        let Cause::ResourceFailed { group, resource, .. } = cause else { return None };
+        let ResourceKind::MirrorDisk(disk) = &self.state.group_config(group)?.resources.get(resource)?.kind
+        else {
+            return None;
+        };
+        awaited_servers(self.state, group).into_iter().find_map(|server| {
+            let id = self.log.newest(|incident| incident.is_away(server))?;
+            let lost = self.log.get(id)?.servers.get(server)?.since;
+            Some((id, earlier(failed, write_timeout(disk.peer_timeout)).max(lost)))
+        })
     }
 
     fn count_restart(&mut self, id: Option<u64>) {

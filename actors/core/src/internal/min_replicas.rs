@@ -2,7 +2,7 @@
 //!
 //! These rules read the registry. The primary's own decisions are in `mirror/state/minimum.rs`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::added_keys::{AddedKeys as _, ResourceKeys};
 use crate::{
@@ -18,13 +18,14 @@ use crate::{
 /// The replicas, including the primary's, that must have a write before it is acknowledged.
 #[must_use]
 pub fn of(state: &State, volume: &VolumeName) -> usize {
-    let configs = state.groups.keys().filter_map(|group| Some((group, config_of(state, group)?)));
-    let config = configured_volume(configs, volume).and_then(|(group, _)| config_of(state, group));
+    let configs = state.groups.keys().filter_map(|group| Some((group, state.group_config(group)?)));
+    let config = configured_volume(configs, volume).and_then(|(group, _)| state.group_config(group));
     config.map_or(1, |config| of_group(state, config))
 }
 
-fn config_of<'a>(state: &'a State, group: &GroupName) -> Option<&'a GroupConfig> {
-    Some(&state.groups.get(group)?.config.as_ref()?.value)
+/// How long a write waits for enough replicas. It is never unlimited, because an unmount would then wait for ever.
+pub(crate) fn write_timeout(peer_timeout: Duration) -> Duration {
+    if peer_timeout.is_zero() { Duration::from_secs(10) } else { peer_timeout }
 }
 
 /// The problem of a primary whose data path is too old to enforce the minimum.
@@ -51,7 +52,7 @@ pub fn blocks_writes(state: &State, volume: &VolumeName, rebuilt: &[&ServerName]
 
 /// Whether the group's minimum is above one, and the counted replicas of some disk do not reach it.
 fn is_unmet(state: &State, group: &GroupName, is_counted: impl Fn(&VolumeName, &ServerName) -> bool) -> bool {
-    let Some(config) = config_of(state, group) else { return false };
+    let Some(config) = state.group_config(group) else { return false };
     let needed = of_group(state, config);
     let counted = |volume: VolumeName| config.servers.iter().filter(|it| is_counted(&volume, it)).count();
     needed > 1 && volumes_of(config).any(|volume| counted(volume) < needed)
@@ -76,6 +77,19 @@ pub(crate) fn lacks_servers(state: &State, group: &GroupName) -> bool {
     is_unmet(state, group, |_, server| is_up(state, server))
 }
 
+/// The group's servers that are down, if it cannot write until one of them returns. Otherwise none.
+#[must_use]
+pub fn awaited_servers<'a>(state: &'a State, group: &GroupName) -> Vec<&'a ServerName> {
+    let config = state.group_config(group).filter(|_| lacks_servers(state, group));
+    config.iter().flat_map(|config| &config.servers).filter(|server| !is_up(state, server)).collect()
+}
+
+/// Whether the group's minimum leaves it no server to spare.
+#[must_use]
+pub fn needs_every_server(state: &State, group: &GroupName) -> bool {
+    state.group_config(group).is_some_and(|config| of_group(state, config) >= config.servers.len().max(2))
+}
+
 /// Whether the group could not write without the `lost` servers. It does not rely on a resync.
 pub(crate) fn needs_any_of(state: &State, group: &GroupName, lost: &BTreeSet<ServerName>) -> bool {
     is_unmet(state, group, |volume, server| !lost.contains(server) && is_up_to_date(state, volume, server))
@@ -90,7 +104,7 @@ pub(crate) fn stays_down(state: &State, group: &GroupName, lost: &BTreeSet<Serve
 /// Whether a request takes the group below its minimum. A replica whose areas it replaces must be resynced first.
 pub(crate) fn falls_below(before: &State, after: &State, group: &GroupName) -> bool {
     let areas = |state: &State, volume: &VolumeName, server: &ServerName| {
-        areas_of(config_of(state, group)?, volume, server)
+        areas_of(state.group_config(group)?, volume, server)
     };
     let is_kept = |volume: &VolumeName, server: &ServerName| {
         areas(before, volume, server).is_none_or(|old| Some(old) == areas(after, volume, server))

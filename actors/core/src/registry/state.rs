@@ -28,7 +28,7 @@ use super::{
     parts::Parts, reply_cache::ReplyCache,
 };
 use crate::{
-    config::{ClusterConfig, ClusterSettings, PoolConfig, ResourceDefinition, TypeConfig},
+    config::{ClusterConfig, ClusterSettings, GroupConfig, PoolConfig, ResourceDefinition, TypeConfig},
     events::{ChangeEvent, Event},
     ids::{
         Epoch, GroupName, Incarnation, Lineage, MonitorName, PoolName, RaftId, ResourceName, Revision,
@@ -275,6 +275,10 @@ impl State {
             Some(ServerMode::Leaving(after)) => after,
             _ => self.stops_with_cluster(server).unwrap_or(AfterStop::Nothing),
         }
+    }
+
+    pub(crate) fn group_config(&self, group: &GroupName) -> Option<&GroupConfig> {
+        Some(&self.groups.get(group)?.config.as_ref()?.value)
     }
 
     #[must_use]

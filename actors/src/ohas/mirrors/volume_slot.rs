@@ -103,6 +103,8 @@ pub struct Inner {
     pub in_sync: BTreeSet<ServerName>,
     /// Set while this primary has fewer replicas in sync than `min_replicas`.
     pub shortfall: Option<Shortfall>,
+    /// The alert about a shortfall was raised, and is not resolved yet.
+    pub has_shortfall_alert: bool,
     /// The result of the last verification.
     pub verified: Option<VerifyReport>,
     /// When a verification last began or ended.

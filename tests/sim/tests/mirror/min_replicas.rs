@@ -2,6 +2,7 @@
 
 use tasuki_core::{
     ids::GroupName,
+    incidents::Cause,
     internal::{
         added_keys::{AddedKeys as _, ResourceKeys},
         verdict::assess_groups,
@@ -56,6 +57,10 @@ fn evidence(cluster: &TestCluster) -> EvidenceKind {
     assess_groups(&cluster.newest(), &observer)[&GroupName::from("web")]
 }
 
+fn has_alert(state: &State) -> bool {
+    state.alerts.lasting.iter().any(|condition| condition.kind == "mirror-too-few-replicas")
+}
+
 fn problem(cluster: &TestCluster) -> String {
     let owner = volume(&cluster.newest()).unwrap().owner.clone().unwrap();
     cluster.node(&owner).unwrap().mirrors().view(&VOLUME.into()).unwrap().problem.unwrap_or_default()
@@ -80,18 +85,43 @@ async fn r63_a_pair_stops_without_its_secondary_and_returns_with_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_loss_of_a_needed_secondary_is_one_incident_and_one_alert_until_it_returns() {
+    let (cluster, client) = served_with_minimum(2).await;
+    let raised_and_resolved = || {
+        let state = cluster.newest();
+        let alerts = state.alerts.kept.iter().filter(|alert| alert.kind == "mirror-too-few-replicas");
+        alerts.map(|alert| alert.over).collect::<Vec<_>>()
+    };
+    cluster.kill_machine(&lala()).await;
+    assert_no_progress(&client, LONG_OUTAGE).await;
+    assert_eq!(raised_and_resolved(), [false]);
+    let state = cluster.newest();
+    let [incident] = state.incidents.all().collect::<Vec<_>>()[..] else { panic!("{:#?}", state.incidents) };
+    assert_eq!((&incident.cause, incident.down), (&Cause::ServerLost { server: lala() }, 1));
+    let outage = state.incidents.outages().last().unwrap();
+    assert!(outage.since.0 - incident.since.0 < 3000, "the outage includes the blocked writes: {outage:?}");
+
+    cluster.boot(&lala()).await;
+    serves_again(&cluster, &client).await;
+    cluster.until("the alert is resolved", |state| !has_alert(state)).await;
+    assert_eq!(raised_and_resolved(), [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_service_that_writes_nothing_outlasts_the_reboot_of_its_secondary() {
     let (cluster, mut client) = served_with_minimum(2).await;
     let starts = cluster.machine(&kiki()).starts();
     client.rest(true).await;
     cluster.kill_machine(&lala()).await;
-    tokio::time::sleep(LONG_OUTAGE).await;
+    tokio::time::sleep(LONG_OUTAGE).await; // in which the service must not be stopped
     client.check();
+    assert!(has_alert(&cluster.newest()));
     assert_eq!(evidence(&cluster), EvidenceKind::TooFewReplicas);
     cluster.boot(&lala()).await;
     until("the secondary is in sync", || problem(&cluster).is_empty()).await;
     client.rest(false).await;
     serves_again(&cluster, &client).await;
+    cluster.until("the alert is resolved", |state| !has_alert(state)).await;
     assert_eq!(cluster.machine(&kiki()).starts(), starts);
 }
 
@@ -100,7 +130,7 @@ async fn r63_the_first_write_after_a_quiet_time_gets_the_whole_timeout_and_then_
     let (cluster, mut client) = served_with_minimum(2).await;
     client.rest(true).await;
     cluster.kill_machine(&lala()).await;
-    tokio::time::sleep(LONG_OUTAGE).await;
+    tokio::time::sleep(LONG_OUTAGE).await; // which must not count towards the write's timeout
     client.rest(false).await;
     assert_no_progress(&client, Duration::from_secs(8)).await;
     assert_eq!(cluster.disks().devices(VOLUME), [kiki()]);
@@ -216,7 +246,7 @@ async fn r63_a_start_that_waits_can_be_stopped_and_a_lower_minimum_ends_the_wait
     cluster.kill_machine(&lala()).await;
     assert_no_progress(&client, LONG_OUTAGE).await;
     propose(&cluster, &kiki(), Command::StopGroup { group: "web".into(), force: false }).await;
-    cluster.until("it has stopped", |state| state.owned_by(&kiki()).count() == 0).await;
+    cluster.until("it has stopped", |state| state.owned_by(&kiki()).count() == 0 && !has_alert(state)).await;
     propose(&cluster, &kiki(), Command::StartGroup { group: "web".into(), on: None }).await;
     assert_no_progress(&client, LONG_OUTAGE).await;
     propose(&cluster, &kiki(), Command::SetConfig { config: with_minimum(2, 1) }).await;

@@ -14,10 +14,7 @@
 use std::{fmt, time::Duration};
 
 use super::{Action, Mirror, OwnDisk, PromoteError, peers::Stream};
-use crate::{ids::ServerName, time::Timestamp};
-
-/// Replaces a `peer_timeout` of zero, because an unmount would otherwise wait for ever.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::{ids::ServerName, internal::min_replicas::write_timeout, time::Timestamp};
 
 /// Fewer replicas are in sync than a write needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,8 +64,7 @@ impl Mirror {
                 self.short_since = None;
                 return actions;
             }
-            let timeout = if peer_timeout.is_zero() { DEFAULT_TIMEOUT } else { peer_timeout };
-            if now.since(*self.short_since.get_or_insert(now)) < timeout {
+            if now.since(*self.short_since.get_or_insert(now)) < write_timeout(peer_timeout) {
                 return actions;
             }
             self.was_cut_off = self.reaches_too_few();
@@ -98,6 +94,15 @@ impl Mirror {
             (_, Some(shortfall)) => ShortfallAlert::Raised(shortfall),
         };
         shortfall.filter(|_| before != ShortfallAlert::None && before != self.shortfall_alert)
+    }
+
+    /// Whether an alert about a shortfall is over. It lasts through the stop and the start that recover the group.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_shortfall_over(&self) -> bool {
+        let is_open = self.tenure.as_ref().is_some_and(|tenure| tenure.promoted && tenure.ends.is_none());
+        let owns_group = self.owner.as_ref().is_some_and(|(owner, _)| *owner == self.rules.me);
+        !owns_group || is_open && self.is_serving() && self.shortfall().is_none()
     }
 
     /// Whether the shortfall holds up no client, no adoption and no stop, and can end without a restart.

@@ -13,7 +13,7 @@ use super::{
     simulation::{Simulation, SimulationEnd},
 };
 use crate::{
-    config::{GroupConfig, instances::resource_of},
+    config::instances::resource_of,
     ids::{GroupName, ServerName},
     internal::{
         logical_slots, min_replicas, non_critical::unstoppable_members, rehearsal::Readiness,
@@ -82,7 +82,7 @@ fn other_destination<'a>(
     force: bool,
 ) -> Option<(Vec<Command>, Trial<'a>)> {
     let mut harmful = None;
-    for to in &config_of(&snapshot.state, group)?.servers {
+    for to in &snapshot.state.group_config(group)?.servers {
         let commands = vec![Command::MoveGroup { group: group.clone(), to: Some(to.clone()), force }];
         match Trial::run(snapshot, &commands).filter(|trial| trial.missed_aims().is_empty()) {
             Some(trial) if trial.hazards().is_empty() => return Some((commands, trial)),
@@ -233,7 +233,7 @@ impl<'a> Trial<'a> {
             // A configuration names a group by omitting it.
             let is_expected = self.end.online.contains_key(group)
                 || named.contains(group)
-                || config_of(after, group).is_none()
+                || after.group_config(group).is_none()
                 || self.stops_with_server(group, server);
             (!is_expected).then(|| Hazard::Stops { group: group.clone(), server: server.clone() })
         });
@@ -244,7 +244,8 @@ impl<'a> Trial<'a> {
         let restarts = interruptions.filter(|one| !includes_dependants && one.from == one.to);
         let restarts = restarts.filter_map(|one| {
             let (group, server) = (&one.group, one.to.clone()?);
-            let is_expected = named.contains(group) || config_of(before, group) != config_of(after, group);
+            let is_expected =
+                named.contains(group) || before.group_config(group) != after.group_config(group);
             (!is_expected).then(|| Hazard::Restarts { group: group.clone(), server })
         });
         stops.chain(restarts).collect()
@@ -332,7 +333,8 @@ impl<'a> Trial<'a> {
         let (before, after) = (&self.snapshot.state, &self.end.state);
         let readiness = Readiness::of(before);
         let restarted = self.end.forecast.interruptions.iter().filter(|one| one.interrupts());
-        let restarted = restarted.filter(|one| config_of(before, &one.group) == config_of(after, &one.group));
+        let restarted =
+            restarted.filter(|one| before.group_config(&one.group) == after.group_config(&one.group));
         let obstacle = |one: &Interruption| {
             let former = one.from.as_ref().filter(|from| !self.vacated.contains(*from));
             let on_destination = readiness.obstacle(&one.group, one.to.as_ref()?);
@@ -371,7 +373,7 @@ impl<'a> Trial<'a> {
 
     /// Whether a group is an instance on a named server, and its resource is local or still runs elsewhere.
     fn stops_with_server(&self, group: &GroupName, server: &ServerName) -> bool {
-        let instance = config_of(&self.snapshot.state, group).and_then(|config| config.instance.as_ref());
+        let instance = self.snapshot.state.group_config(group).and_then(|config| config.instance.as_ref());
         instance.filter(|_| self.vacated.contains(server)).is_some_and(|instance| {
             let is_sibling = |other: &GroupName| resource_of(other).as_ref() == Some(&instance.resource);
             instance.local || self.end.online.keys().any(is_sibling)
@@ -441,7 +443,7 @@ impl<'a> Trial<'a> {
         let is_unfit = |(server, why): &(ServerName, Rejection)| {
             Some(server) == on && matches!(why, Rejection::NotFit { score: Some(_), .. })
         };
-        let listed = config_of(state, group).map_or(0, |config| config.servers.len());
+        let listed = state.group_config(group).map_or(0, |config| config.servers.len());
         if rejected.iter().any(is_unfit) && rejected.len() < listed {
             return false;
         }
@@ -454,7 +456,7 @@ impl<'a> Trial<'a> {
 
 /// The servers in a group's list that cannot take it, each with the reason.
 fn rejections(board: &Board<'_>, group: &GroupName) -> Vec<(ServerName, Rejection)> {
-    let (Some(unit), Some(config)) = (board.snapshot.unit(group), config_of(board.snapshot.state, group))
+    let (Some(unit), Some(config)) = (board.snapshot.unit(group), board.snapshot.state.group_config(group))
     else {
         return Vec::new();
     };
@@ -474,10 +476,6 @@ fn forced(mut command: Command) -> Command {
         *force = true;
     }
     command
-}
-
-fn config_of<'a>(state: &'a State, group: &GroupName) -> Option<&'a GroupConfig> {
-    Some(&state.groups.get(group)?.config.as_ref()?.value)
 }
 
 fn owner_of<'a>(state: &'a State, group: &GroupName) -> Option<&'a ServerName> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tasuki_core::{
     config::{MonitorConfig, ResourceKind},
-    ids::{Revision, ServerName, VolumeName},
+    ids::{GroupName, Revision, ServerName, VolumeName},
+    internal::min_replicas,
     mirror::{DiskState, LinkState, Role},
     registry::{State, mirror::Volume},
 };
@@ -85,6 +86,11 @@ pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
     let owner = facts.filter(|facts| registry.is_open(facts)).and_then(|facts| facts.owner.as_ref());
+    if let Some(facts) = facts.filter(|_| owner.is_none())
+        && let Some(fault) = check_waiting_start(&registry, &facts.group, context.me())
+    {
+        return about(&name, fault);
+    }
     about(&name, check_link(owner, view(mirrors, &name).as_ref(), context.me()))
 }
 
@@ -131,6 +137,13 @@ fn check_replica(
     }
 }
 
+/// A start that waits for `min_replicas` has not opened the volume yet, but it misses its link all the same.
+fn check_waiting_start(registry: &State, group: &GroupName, me: &ServerName) -> Option<ProbeOutcome> {
+    let owner = registry.groups.get(group)?.ownership.value.owner.as_ref();
+    let awaited = min_replicas::awaited_servers(registry, group);
+    (owner == Some(me)).then(|| check_lost_peers(awaited.into_iter())).filter(|it| *it != healthy())
+}
+
 fn check_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &ServerName) -> ProbeOutcome {
     // Only the primary connects to its peers, so without one there is no link to lose.
     let Some(owner) = owner else { return healthy() };
@@ -139,8 +152,11 @@ fn check_link(owner: Option<&ServerName>, view: Option<&VolumeView>, me: &Server
         return unhealthy(format!("the primary, {owner}, is not connected"));
     }
     let lost = |link| matches!(link, LinkState::Disconnected | LinkState::Handshaking | LinkState::Diverged);
-    let mut gone: Vec<&str> =
-        view.peers.iter().filter(|one| lost(one.link)).map(|one| one.server.as_str()).collect();
+    check_lost_peers(view.peers.iter().filter(|one| lost(one.link)).map(|one| &one.server))
+}
+
+fn check_lost_peers<'a>(lost: impl Iterator<Item = &'a ServerName>) -> ProbeOutcome {
+    let mut gone: Vec<&str> = lost.map(ServerName::as_str).collect();
     gone.sort_unstable();
     if gone.is_empty() {
         healthy()

@@ -23,10 +23,15 @@ impl State {
         // No start waits for an offline resync.
         let shortfall = machine.shortfall().filter(|_| self.offline_epoch.is_none());
         let alert = machine.take_shortfall_alert().and(shortfall);
+        let is_over = machine.is_shortfall_over();
         let actions = machine.time_shortfall(self.context.ports.clock.now(), config.disk.peer_timeout);
         self.volume_slot.inner().shortfall = shortfall;
         if let Some(shortfall) = alert {
+            self.volume_slot.inner().has_shortfall_alert = true;
             self.emit_event("mirror-too-few-replicas", shortfall.to_string());
+        } else if is_over && std::mem::take(&mut self.volume_slot.inner().has_shortfall_alert) {
+            let text = format!("{} no longer waits for replicas on this server", self.volume);
+            self.emit_event("mirror-enough-replicas", text);
         }
         if let Some(shortfall) = shortfall.filter(|it| it.is_in_use && !actions.is_empty()) {
             self.volume_slot.inner().end_use(&shortfall.to_string());
