@@ -91,17 +91,3 @@ fn the_mark_stays_under_a_problem_at_the_end_of_a_huge_line() {
     assert!(lines[at].contains("| …") && lines[at].len() < 300, "{errors}");
     assert_eq!(column(lines[at], '7'), column(lines[at + 1], '^'), "{errors}");
 }
-
-#[test]
-fn two_of_many_units_conflict_also_through_an_override_for_one_server() {
-    let unit = |at: usize, keys: &str| {
-        let group = group(at);
-        format!(
-            "{group}[[group.resource]]\nname = \"r{at}\"\ntype = \"systemd\"\nunit = \"u{at}.service\"\n{keys}\n"
-        )
-    };
-    let many: String = (0..500).map(|at| unit(at, "")).collect();
-    let last = unit(500, "per_server = { kiki = { unit = \"u3.service\" } }");
-    let error = only_error(&format!("{CLUSTER}{many}{last}"));
-    assert!(error.ends_with("r500 and r3 start and stop the same service on kiki"), "{error}");
-}

@@ -265,3 +265,18 @@ fn types_of_ones_own_may_be_called_as_these() {
     assert!(config.resources.values().all(|one| matches!(one.resource.kind, ResourceKind::Exec(_))));
     assert_eq!(parse(&to_toml(&config), "written.toml").unwrap().config, config);
 }
+
+#[test]
+fn two_of_many_units_conflict_also_through_an_override_for_one_server() {
+    let unit = |at: usize, keys: &str| {
+        format!(
+            "[[group]]\nname = \"g{at}\"\nservers = [\"kiki\"]\n\
+             [[group.resource]]\nname = \"r{at}\"\ntype = \"systemd\"\nunit = \"u{at}.service\"\n{keys}\n"
+        )
+    };
+    let many: String = (0..500).map(|at| unit(at, "")).collect();
+    let last = unit(500, "per_server = { kiki = { unit = \"u3.service\" } }");
+    let errors = parse(&format!("{FILE}{many}{last}"), "units.toml").unwrap_err();
+    let [problem] = errors.problems() else { panic!("{errors}") };
+    assert_eq!(problem.message, "r500 and r3 start and stop the same service on kiki");
+}
