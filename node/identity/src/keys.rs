@@ -35,7 +35,7 @@ pub struct KeyRing {
     pub(super) client_verifier: Arc<dyn ClientCertVerifier>,
     authorities: RootCertStore,
     /// The certificate and key that this server presents.
-    certified_key: Arc<CertifiedKey>,
+    pub certified_key: Arc<CertifiedKey>,
     hmac_keys: HmacKeys,
 }
 

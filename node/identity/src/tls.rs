@@ -9,6 +9,7 @@ use tokio_rustls::rustls::{
     CertificateError, ConfigBuilder, WantsVerifier,
     crypto::{CryptoProvider, ring},
     server::{NoServerSessionStorage, ResolvesServerCert},
+    sign::SingleCertAndKey,
 };
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity as PemIdentity};
 
@@ -113,6 +114,25 @@ impl Identity {
         let wrong = |error: tonic::transport::Error| IdentityError::Crypto(root_cause(&error));
         let endpoint = Endpoint::from_shared(format!("https://{at}")).map_err(wrong)?;
         self.keys.answering()?.configure_endpoint(endpoint.connect_timeout(timeout), to, shown).map_err(wrong)
+    }
+
+    /// The configuration of [`Self::way_to`], for a caller that speaks HTTP/2 itself. It must connect to the name that
+    /// [`server_domain`] gives.
+    ///
+    /// # Errors
+    /// If this server's own keys cannot be used.
+    #[doc(hidden)]
+    pub fn member_tls(&self) -> Result<Arc<rustls::ClientConfig>, IdentityError> {
+        let builder = rustls::ClientConfig::builder_with_provider(provider().into())
+            .with_safe_default_protocol_versions()
+            .map_err(|error| IdentityError::Crypto(error.to_string()))?;
+        let own = SingleCertAndKey::from(self.keys.current_ring().certified_key.clone());
+        let mut config = builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(self.keys.answering()?))
+            .with_client_cert_resolver(Arc::new(own));
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(Arc::new(config))
     }
 
     /// A client configuration that enforces validity dates, as third-party clients do. Members never call

@@ -1,17 +1,24 @@
 //! The replication stream between two replicas of a volume: bidirectional frames over gRPC with mTLS, on the
 //! mirror port. The frames' content is opaque here.
 //!
+//! Every write passes through here, so both ends use HTTP/2 directly, without tonic's layers and queues. Tasuki 0.2.0 has
+//! tonic at its end of the same call.
+//!
 //! | module | content |
 //! |---|---|
 //! | [`listener`] | the listener, with a thread for each connection |
 //! | [`dialer`] | the client, on the volume's own thread |
+//! | [`messages`] | gRPC's framing |
+//! | [`keepalive`] | the task of a connection, and its pings |
 //! | [`socket`] | the buffered connection below TLS |
 //! | [`cut_watch`] | simulated link failures |
 
 mod cut_watch;
 mod data_path;
 mod dialer;
+mod keepalive;
 mod listener;
+mod messages;
 mod socket;
 
 use std::{io, sync::Arc, time::Duration};
@@ -19,25 +26,29 @@ use std::{io, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tasuki_core::timing::Timing;
 use tasuki_proto::v1::MirrorFrame;
-use tokio::sync::mpsc;
-use tonic::{Status, Streaming};
+use tokio::sync::Mutex;
 
-use self::cut_watch::CutWatch;
+use self::{
+    cut_watch::CutWatch,
+    keepalive::Keepalive,
+    messages::{MessageReader, MessageWriter},
+};
 pub use self::{
     dialer::MirrorDialer,
     listener::{Acceptor, IncomingStream, MirrorListener},
 };
-use super::path::root_cause;
 
-/// The largest encoded frame, in bytes. The data path's frames are at most 1 MiB.
-const FRAME_LIMIT: usize = 4 << 20;
+const CALL_PATH: &str = "/tasuki.v1.Mirror/Stream";
+const CONTENT_TYPE: &str = "application/grpc";
 /// The HTTP/2 flow control window of a stream and of a connection, in bytes. It exceeds a fast link's
 /// bandwidth-delay product.
 const HTTP2_WINDOW_BYTES: u32 = 32 << 20;
 /// The maximum HTTP/2 frame size, in bytes.
 const MAX_HTTP2_FRAME_BYTES: u32 = 1 << 20;
-/// The send queue's length. A full queue blocks the sender (backpressure).
-const SEND_QUEUE_LEN: usize = 32;
+const MAX_HEADER_BYTES: u32 = 16 << 10;
+/// A sender waits while this many bytes are queued (backpressure).
+const SEND_BUFFER_BYTES: usize = 1 << 20;
+
 /// The timeouts of replication streams.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StreamSettings {
@@ -63,15 +74,8 @@ impl StreamSettings {
 
 /// The sending half of a stream.
 pub struct FrameSink {
-    channel: SinkChannel,
+    writer: Mutex<MessageWriter>,
     watch: Arc<CutWatch>,
-}
-
-enum SinkChannel {
-    /// On the client.
-    There(mpsc::Sender<MirrorFrame>),
-    /// On the listener.
-    Back(mpsc::Sender<Result<MirrorFrame, Status>>),
 }
 
 impl FrameSink {
@@ -80,22 +84,26 @@ impl FrameSink {
     /// # Errors
     /// When the stream has ended.
     pub async fn send(&self, header: Bytes, data: Bytes) -> io::Result<()> {
-        if self.watch.is_cut() {
-            // A simulated cut drops the frame. The receiving half ends the stream when it detects the cut.
-            return Ok(());
-        }
-        let frame = MirrorFrame { header, data, ..MirrorFrame::default() };
-        let sent = match &self.channel {
-            SinkChannel::There(queue) => queue.send(frame).await.is_ok(),
-            SinkChannel::Back(queue) => queue.send(Ok(frame)).await.is_ok(),
-        };
-        sent.then_some(()).ok_or_else(stream_ended)
+        send_unless_cut(&mut *self.writer.lock().await, &self.watch, [(header, data)]).await
     }
+}
+
+/// A simulated cut drops the frames. The receiving half ends the stream when it detects the cut.
+async fn send_unless_cut(
+    writer: &mut MessageWriter,
+    watch: &CutWatch,
+    frames: impl IntoIterator<Item = (Bytes, Bytes)>,
+) -> io::Result<()> {
+    if watch.is_cut() {
+        return Ok(());
+    }
+    let message = |(header, data)| MirrorFrame { header, data, ..MirrorFrame::default() };
+    writer.send(frames.into_iter().map(message)).await
 }
 
 /// The receiving half of a stream.
 pub struct FrameSource {
-    frames: Streaming<MirrorFrame>,
+    reader: MessageReader,
     watch: Arc<CutWatch>,
 }
 
@@ -106,26 +114,18 @@ impl FrameSource {
     /// When the connection broke, or was silent for too long.
     pub async fn next(&mut self) -> io::Result<Option<(Bytes, Bytes)>> {
         let frame = tokio::select! { biased;
-            () = self.watch.noticed() => return Err(io::Error::new(io::ErrorKind::TimedOut, "keepalive timed out")),
-            frame = self.frames.message() => frame,
+            () = self.watch.noticed() => return Err(Keepalive::timeout_error()),
+            frame = self.reader.next() => frame?,
         };
-        match frame {
-            // A frame that was unread at the time of the cut counts as lost.
-            Ok(Some(_)) if self.watch.is_cut() => {
-                self.watch.noticed().await;
-                Err(io::Error::new(io::ErrorKind::TimedOut, "keepalive timed out"))
-            }
-            Ok(Some(frame)) => Ok(Some((frame.header, frame.data))),
-            Ok(None) => Ok(None),
-            Err(status) => Err(io::Error::new(io::ErrorKind::BrokenPipe, status_text(&status))),
+        // A frame that was unread at the time of the cut counts as lost.
+        if frame.is_some() && self.watch.is_cut() {
+            self.watch.noticed().await;
+            return Err(Keepalive::timeout_error());
         }
+        Ok(frame.map(|frame| (frame.header, frame.data)))
     }
 }
 
-fn stream_ended() -> io::Error {
-    io::Error::new(io::ErrorKind::BrokenPipe, "the stream has ended")
-}
-
-fn status_text(status: &Status) -> String {
-    if std::error::Error::source(status).is_some() { root_cause(status) } else { status.message().to_owned() }
+fn halves(writer: MessageWriter, reader: MessageReader, watch: Arc<CutWatch>) -> (FrameSink, FrameSource) {
+    (FrameSink { writer: writer.into(), watch: watch.clone() }, FrameSource { reader, watch })
 }

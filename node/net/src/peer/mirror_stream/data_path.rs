@@ -3,20 +3,22 @@
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
+use bytes::Bytes;
 use tasuki_core::ids::{ServerName, VolumeName};
 use tasuki_volume::path::{Dialer, Duplex, Packet, PacketSink, PacketSource, StreamEnded};
 
-use super::{FrameSink, FrameSource, MirrorDialer};
+use super::{FrameSink, FrameSource, MirrorDialer, send_unless_cut};
+
+fn packet_parts(packet: Packet) -> (Bytes, Bytes) {
+    (packet.header, packet.data)
+}
 
 #[async_trait]
 impl PacketSink for FrameSink {
     async fn send(&mut self, packets: &mut Vec<Packet>) -> Result<(), StreamEnded> {
-        for packet in packets.drain(..) {
-            FrameSink::send(self, packet.header, packet.data)
-                .await
-                .map_err(|error| StreamEnded(error.to_string()))?;
-        }
-        Ok(())
+        let frames = packets.drain(..).map(packet_parts);
+        let sent = send_unless_cut(self.writer.get_mut(), &self.watch, frames).await;
+        sent.map_err(|error| StreamEnded(error.to_string()))
     }
 }
 

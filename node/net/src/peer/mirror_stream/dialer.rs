@@ -1,24 +1,31 @@
 //! The primary's side of replication: opens streams to the secondaries.
 
 use std::{
+    error::Error,
     io,
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
 };
 
-use hyper_util::rt::TokioIo;
+use hyper::{Request, header};
 use tasuki_core::ids::{ServerName, VolumeName};
-use tasuki_identity::Identity;
-use tasuki_proto::v1::{MirrorFrame, mirror_client::MirrorClient};
-use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
-use tower::service_fn;
+use tasuki_identity::{Identity, server_domain};
+use tasuki_proto::v1::MirrorFrame;
+use tokio::time::{error::Elapsed, timeout};
+use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use super::{
-    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_WINDOW_BYTES, MAX_HTTP2_FRAME_BYTES, SEND_QUEUE_LEN,
-    SinkChannel, StreamSettings, cut_watch::CutWatch, socket::Socket, status_text, stream_ended,
+    CALL_PATH, CONTENT_TYPE, FrameSink, FrameSource, HTTP2_WINDOW_BYTES, MAX_HEADER_BYTES,
+    MAX_HTTP2_FRAME_BYTES, SEND_BUFFER_BYTES, StreamSettings,
+    cut_watch::CutWatch,
+    halves,
+    keepalive::Keepalive,
+    messages::{MessageReader, MessageWriter, Side, describe, refusal},
+    socket::Socket,
 };
 use crate::peer::{Cuts, path::root_cause};
+
+type DialError = Box<dyn Error + Send + Sync>;
 
 /// The client for replication streams.
 #[derive(Clone)]
@@ -79,41 +86,69 @@ impl MirrorDialer {
             if watch.is_cut() {
                 std::future::pending::<()>().await;
             }
-            let other =
-                |error: tonic::transport::Error| io::Error::other(format!("{at}: {}", root_cause(&error)));
-            let endpoint = self.identity.way_to(peer, at, settings.connect);
-            let channel = endpoint
-                .map_err(io::Error::other)?
-                .initial_stream_window_size(HTTP2_WINDOW_BYTES)
-                .initial_connection_window_size(HTTP2_WINDOW_BYTES)
-                .max_frame_size(MAX_HTTP2_FRAME_BYTES)
-                .http2_keep_alive_interval(settings.beat)
-                .keep_alive_timeout(settings.silence)
-                .keep_alive_while_idle(true)
-                .connect_with_connector(service_fn(move |_| async move {
-                    Socket::connect(at).await.map(TokioIo::new)
-                }))
-                .await
-                .map_err(other)?;
-            let mut client = MirrorClient::new(channel)
-                .max_decoding_message_size(FRAME_LIMIT)
-                .max_encoding_message_size(FRAME_LIMIT);
-            let (queue, frames) = mpsc::channel(SEND_QUEUE_LEN);
-            let lineage = self.identity.lineage().to_string();
-            let first = MirrorFrame { lineage, volume: volume.to_string(), ..MirrorFrame::default() };
-            queue.send(first).await.map_err(|_| stream_ended())?;
-            let answered = client.stream(ReceiverStream::new(frames)).await;
-            let frames = answered
-                .map_err(|status| io::Error::other(format!("{at}: {}", status_text(&status))))?
-                .into_inner();
-            Ok((
-                FrameSink { channel: SinkChannel::There(queue), watch: watch.clone() },
-                FrameSource { frames, watch: watch.clone() },
-            ))
+            let connection = self.connect(peer, at, settings).await?;
+            self.call(connection, at, volume, settings).await
         };
         // Connection, TLS handshake, and the answer.
-        tokio::time::timeout(settings.connect * 3, dialled)
+        match timeout(settings.connect * 3, dialled).await {
+            Ok(Ok((writer, reader))) => Ok(halves(writer, reader, watch)),
+            Ok(Err(error)) if !error.is::<Elapsed>() => {
+                Err(io::Error::other(format!("{at}: {}", root_cause(&*error))))
+            }
+            _ => Err(io::Error::new(io::ErrorKind::TimedOut, format!("{at} does not answer"))),
+        }
+    }
+
+    /// The handshake has a timeout of its own, because a suspended process still accepts connections.
+    async fn connect(
+        &self,
+        peer: &ServerName,
+        at: SocketAddr,
+        settings: StreamSettings,
+    ) -> Result<TlsStream<Socket>, DialError> {
+        let connector = TlsConnector::from(self.identity.member_tls()?);
+        let socket = timeout(settings.connect, Socket::connect(at)).await??;
+        Ok(timeout(settings.connect, connector.connect(server_domain(peer).try_into()?, socket)).await??)
+    }
+
+    /// Makes the gRPC call. The connection closes once both results are dropped.
+    async fn call(
+        &self,
+        connection: TlsStream<Socket>,
+        at: SocketAddr,
+        volume: &VolumeName,
+        settings: StreamSettings,
+    ) -> Result<(MessageWriter, MessageReader), DialError> {
+        let (client, mut connection) = h2::client::Builder::new()
+            .initial_window_size(HTTP2_WINDOW_BYTES)
+            .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+            .max_frame_size(MAX_HTTP2_FRAME_BYTES)
+            .max_header_list_size(MAX_HEADER_BYTES)
+            .max_send_buffer_size(SEND_BUFFER_BYTES)
+            .enable_push(false)
+            .handshake(connection)
             .await
-            .unwrap_or_else(|_| Err(io::Error::new(io::ErrorKind::TimedOut, format!("{at} does not answer"))))
+            .map_err(describe)?;
+        let pings = connection.ping_pong().ok_or("the connection cannot send pings")?;
+        // The stream reports the connection's error.
+        let (keepalive, _detached) = Keepalive::spawn(async { drop(connection.await) }, pings, settings);
+        let request = Request::post(format!("https://{at}{CALL_PATH}"))
+            .header(header::CONTENT_TYPE, CONTENT_TYPE)
+            .header(header::TE, "trailers")
+            .body(())?;
+        let (response, stream) =
+            client.ready().await.and_then(|mut it| it.send_request(request, false)).map_err(describe)?;
+        let mut writer = MessageWriter::new(stream, Side::Client);
+        let lineage = self.identity.lineage().to_string();
+        let first = MirrorFrame { lineage, volume: volume.to_string(), ..MirrorFrame::default() };
+        let _the_response_has_the_reason = writer.send([first]).await;
+        let response = response.await.map_err(describe)?;
+        match refusal(response.headers()) {
+            Some(why) => Err(why.into()),
+            None if !response.status().is_success() => {
+                Err(format!("HTTP status {}", response.status()).into())
+            }
+            None => Ok((writer, MessageReader::new(response.into_body(), keepalive))),
+        }
     }
 }

@@ -12,25 +12,28 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
+use h2::{RecvStream, server::SendResponse};
+use hyper::{Request, Response, header};
 use tasuki_core::ids::{Fingerprint, Lineage, ServerName, VolumeName};
 use tasuki_identity::{Identity, IdentityError, key_of};
-use tasuki_proto::v1::{
-    MirrorFrame,
-    mirror_server::{Mirror, MirrorServer},
-};
 use tokio::{
     net::TcpListener,
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch},
-    task::LocalSet,
-    time::timeout,
+    task::{JoinHandle, LocalSet},
+    time::{Instant, timeout, timeout_at},
 };
-use tokio_rustls::TlsAcceptor;
-use tokio_stream::{StreamExt, once, pending, wrappers::ReceiverStream};
-use tonic::{Request, Response, Status, Streaming, transport::Server};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tonic::{Status, transport::server::Connected as _};
 
 use super::{
-    FRAME_LIMIT, FrameSink, FrameSource, HTTP2_WINDOW_BYTES, MAX_HTTP2_FRAME_BYTES, SEND_QUEUE_LEN,
-    SinkChannel, StreamSettings, cut_watch::CutWatch, socket::Socket,
+    CALL_PATH, CONTENT_TYPE, FrameSink, FrameSource, HTTP2_WINDOW_BYTES, MAX_HEADER_BYTES,
+    MAX_HTTP2_FRAME_BYTES, SEND_BUFFER_BYTES, StreamSettings,
+    cut_watch::CutWatch,
+    halves,
+    keepalive::Keepalive,
+    messages::{MessageReader, MessageWriter, Side},
+    socket::Socket,
 };
 use crate::{
     connection_limits::{ConnectionLimits, ConnectionSlots, LimitedConnection, SlotGuard},
@@ -183,112 +186,117 @@ impl ListenerShared {
             let local = LocalSet::new();
             let mut open_still = shared.shutdown.clone();
             let served = async {
-                let over = local.run_until(shared.serve(stream, slot_guard)).await;
+                local.run_until(shared.serve(stream, slot_guard)).await;
                 // Finish the primary's received writes in order, even if the connection has closed (R31).
                 local.await;
-                over
             };
-            let over = runtime.block_on(async {
+            runtime.block_on(async {
                 tokio::select! {
-                    over = served => over,
-                    _the_node_ends = open_still.changed() => Ok(()),
+                    () = served => {}
+                    _the_node_ends = open_still.changed() => {}
                 }
             });
-            if let Err(error) = over {
-                tracing::warn!("a connection to the mirror port failed: {error}");
-            }
         })?;
         Ok(())
     }
 
-    /// Serves one connection until it closes.
-    async fn serve(self: &Arc<Self>, stream: TcpStream, slot_guard: SlotGuard) -> Result<(), ServeError> {
-        let (arrivals, mut arrived) = mpsc::unbounded_channel();
-        let service = Service { shared: self.clone(), arrivals };
-        let mirror = MirrorServer::new(service)
-            .max_decoding_message_size(FRAME_LIMIT)
-            .max_encoding_message_size(FRAME_LIMIT);
-        let gone = slot_guard.free_again();
-        let stream = tokio::net::TcpStream::from_std(stream).and_then(|stream| {
+    /// Serves one connection until it closes. It has no maximum age, because a disconnected replica would need a resync.
+    /// Failed or idle handshakes are not logged.
+    async fn serve(&self, stream: TcpStream, slot_guard: SlotGuard) {
+        let Ok(here) = stream.local_addr() else { return };
+        let handshake = async {
+            let stream = tokio::net::TcpStream::from_std(stream)?;
             stream.set_nodelay(true)?;
-            Ok(Socket::over(LimitedConnection::new(stream, slot_guard)))
-        });
-        // Failed or idle handshakes are not logged.
-        let Ok(stream) = stream else { return Ok(()) };
-        let handshake = timeout(self.settings.connect, self.tls.accept(stream)).await;
-        let Ok(stream @ Ok(_)) = handshake else { return Ok(()) };
-        // No maximum connection age here: a disconnected replica would need a resync.
-        let serving = Server::builder()
-            .http2_keepalive_interval(Some(self.settings.beat))
-            .http2_keepalive_timeout(Some(self.settings.silence))
-            .initial_stream_window_size(HTTP2_WINDOW_BYTES)
-            .initial_connection_window_size(HTTP2_WINDOW_BYTES)
-            .max_frame_size(MAX_HTTP2_FRAME_BYTES)
-            .add_service(mirror)
-            .serve_with_incoming(once(stream).chain(pending()));
-        let first_call_timeout = self.settings.connect * FIRST_CALL_FACTOR;
-        // The server future is dropped here, since it takes no other connection. This connection is still
-        // served, until no more streams can arrive.
-        let mut next = tokio::select! {
-            biased;
-            failed = serving => return Ok(failed?),
-            first = timeout(first_call_timeout, arrived.recv()) => first.unwrap_or_default(),
-            () = gone => None,
+            self.tls.accept(Socket::over(LimitedConnection::new(stream, slot_guard))).await
         };
-        let mut permits = Vec::new();
-        while let Some((stream, permit)) = next {
-            permits.push(permit);
-            self.acceptor.accept(stream);
-            next = arrived.recv().await;
+        let Ok(Ok(stream)) = timeout(self.settings.connect, handshake).await else { return };
+        let deadline = Instant::now() + self.settings.connect * FIRST_CALL_FACTOR;
+        let Ok(Some(call)) = timeout_at(deadline, Call::accept(stream, self.settings)).await else { return };
+        let Call { request, mut response, keepalive, connection } = call;
+        match timeout_at(deadline, self.admit(request, keepalive, here, &mut response)).await {
+            Ok(Ok((stream, _permit))) => {
+                self.acceptor.accept(stream);
+                let _closed_or_timed_out = connection.await;
+            }
+            Ok(Err(refusal)) => {
+                drop(response.send_response(refusal.into_http(), true));
+                // Closing first could lose the answer.
+                let _the_caller_closes = timeout_at(deadline, connection).await;
+            }
+            Err(_) => {}
         }
-        Ok(())
     }
-}
 
-/// The gRPC service of one connection.
-struct Service {
-    shared: Arc<ListenerShared>,
-    /// Passes streams out of tonic's service, to the loop that calls the acceptor.
-    arrivals: mpsc::UnboundedSender<(IncomingStream, OwnedSemaphorePermit)>,
-}
-
-#[tonic::async_trait]
-impl Mirror for Service {
-    type StreamStream = ReceiverStream<Result<MirrorFrame, Status>>;
-
-    async fn stream(
+    /// Checks the caller and its first frame, and then begins the response.
+    async fn admit(
         &self,
-        request: Request<Streaming<MirrorFrame>>,
-    ) -> Result<Response<Self::StreamStream>, Status> {
-        let shared = &self.shared;
-        shared.slots.called(request.extensions());
-        let from = shared.servers.server(request.extensions())?;
+        request: Request<RecvStream>,
+        keepalive: Arc<Keepalive>,
+        here: SocketAddr,
+        response: &mut SendResponse<Bytes>,
+    ) -> Result<(IncomingStream, OwnedSemaphorePermit), Status> {
+        if request.uri().path() != CALL_PATH {
+            return Err(Status::unimplemented("the mirror port only takes replication streams"));
+        }
+        self.slots.called(request.extensions());
+        let from = self.servers.server(request.extensions())?;
         let key = key_of(request.extensions()).ok_or_else(|| refuse(&IdentityError::NoCertificate))?;
-        shared.acceptor.admit(&from, &key).map_err(|error| refuse(&error))?;
-        let permit = shared.stream_permits.clone().try_acquire_owned();
+        self.acceptor.admit(&from, &key).map_err(|error| refuse(&error))?;
+        let permit = self.stream_permits.clone().try_acquire_owned();
         let permit =
             permit.map_err(|_| Status::resource_exhausted("there are too many connections already"))?;
-        let here = request.local_addr().ok_or_else(|| Status::internal("a connection without an address"))?;
-        let watch = CutWatch::new(shared.cuts.clone(), from.clone(), here, shared.settings);
+        let watch = CutWatch::new(self.cuts.clone(), from.clone(), here, self.settings);
         if watch.is_cut() {
             std::future::pending::<()>().await;
         }
-        let mut frames = request.into_inner();
-        let first = frames.message().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
-        if first.lineage != shared.lineage.as_str() {
+        let mut reader = MessageReader::new(request.into_body(), keepalive);
+        let first = reader.next().await?.ok_or_else(|| Status::invalid_argument("an empty stream"))?;
+        if first.lineage != self.lineage.as_str() {
             return Err(Status::failed_precondition(format!(
                 "this registry has cluster ID {}, but the stream has cluster ID {} (TSK-1111)",
-                shared.lineage, first.lineage
+                self.lineage, first.lineage
             )));
         }
         let volume = VolumeName::new(first.volume);
-        if !shared.acceptor.has(&volume) {
+        if !self.acceptor.has(&volume) {
             return Err(Status::not_found(format!("the replica of {volume} is not open there")));
         }
-        let (queue, back) = mpsc::channel(SEND_QUEUE_LEN);
-        let sink = FrameSink { channel: SinkChannel::Back(queue), watch: watch.clone() };
-        let arrived = IncomingStream { from, volume, sink, source: FrameSource { frames, watch } };
-        self.arrivals.send((arrived, permit)).map_err(|_| Status::unavailable("the node is stopping"))?;
-        Ok(Response::new(ReceiverStream::new(back)))
+        let mut head = Response::new(());
+        head.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(CONTENT_TYPE));
+        let stream =
+            response.send_response(head, false).map_err(|error| Status::aborted(error.to_string()))?;
+        let (sink, source) = halves(MessageWriter::new(stream, Side::Server), reader, watch);
+        Ok((IncomingStream { from, volume, sink, source }, permit))
+    }
+}
+
+/// The first call on a connection. Later calls are reset.
+struct Call {
+    /// Its extensions have the caller's certificate and address.
+    request: Request<RecvStream>,
+    response: SendResponse<Bytes>,
+    keepalive: Arc<Keepalive>,
+    connection: JoinHandle<()>,
+}
+
+impl Call {
+    /// `None` if the connection ends first.
+    async fn accept(stream: TlsStream<Socket<LimitedConnection>>, settings: StreamSettings) -> Option<Self> {
+        let caller = stream.connect_info();
+        let handshake = h2::server::Builder::new()
+            .initial_window_size(HTTP2_WINDOW_BYTES)
+            .initial_connection_window_size(HTTP2_WINDOW_BYTES)
+            .max_frame_size(MAX_HTTP2_FRAME_BYTES)
+            .max_header_list_size(MAX_HEADER_BYTES)
+            .max_send_buffer_size(SEND_BUFFER_BYTES)
+            .max_concurrent_streams(1)
+            .handshake(stream);
+        let mut connection = handshake.await.ok()?;
+        let (mut request, response) = connection.accept().await?.ok()?;
+        request.extensions_mut().insert(caller);
+        let pings = connection.ping_pong()?;
+        let run = async move { while let Some(Ok(_reset_when_dropped)) = connection.accept().await {} };
+        let (keepalive, connection) = Keepalive::spawn(run, pings, settings);
+        Some(Self { request, response, keepalive, connection })
     }
 }

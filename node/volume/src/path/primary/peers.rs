@@ -3,6 +3,7 @@
 use std::{cell::Cell, net::SocketAddr, rc::Rc, time::Duration};
 
 use bytes::Bytes;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use tasuki_core::{
     ids::{Epoch, ServerName},
     mirror::{
@@ -290,14 +291,21 @@ impl Engine {
         let differing = self.copy.differing(&peer).max(self.must_resync_with_group(slot).into());
         self.shared.tell(VolumeEvent::PeerMet { welcome, differing });
         self.changed();
+        let interruption = async {
+            tokio::select! {
+                ended = self.keep_beside(&peer, &session, at) => ended,
+                () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
+                never = self.keep_counting(slot, &session) => match never {},
+                () = self.until_withheld(&session) => StreamEnded("it has missed a resize, or writes of another disk of the group".to_owned()),
+                () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
+            }
+        };
         let ended = tokio::select! {
-            ended = session.lane.write_out(&mut *duplex.sink, &self.shared.counters) => ended,
+            // The peer's last frame may say that its disk has failed, and a failed send would only say that the stream has.
+            biased;
             ended = session.lane.read_in(&mut *duplex.source, |frame| session.take(self, &session.lane, frame)) => ended,
-            ended = self.keep_beside(&peer, &session, at) => ended,
-            () = self.watch_slow_peer(&peer, &session) => StreamEnded("its monitoring has ended".to_owned()),
-            never = self.keep_counting(slot, &session) => match never {},
-            () = self.until_withheld(&session) => StreamEnded("it has missed a resize, or writes of another disk of the group".to_owned()),
-            () = call.stop.notified() => StreamEnded("this server disconnected it".to_owned()),
+            ended = with_own_waker(interruption) => ended,
+            ended = session.lane.write_out(&mut *duplex.sink, &self.shared.counters) => ended,
         };
         drop(duplex);
         if session.is_used() {
@@ -426,4 +434,9 @@ impl Call {
         self.stopped.set(true);
         self.stop.notify_one();
     }
+}
+
+/// Polls `rare` only when it is woken itself, and not at each frame that its task handles.
+async fn with_own_waker<T>(rare: impl Future<Output = T>) -> T {
+    FuturesUnordered::from_iter([rare]).select_next_some().await
 }

@@ -29,8 +29,10 @@ impl Engine {
             }
         };
         tokio::select! {
-            ended = lane.write_out(&mut *duplex.sink, &self.shared.counters) => ended,
+            // The peer's last frame may say that its disk has failed.
+            biased;
             ended = lane.read_in(&mut *duplex.source, |frame| session.take(self, &lane, frame)) => ended,
+            ended = lane.write_out(&mut *duplex.sink, &self.shared.counters) => ended,
         }
     }
 
