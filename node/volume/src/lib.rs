@@ -13,3 +13,4 @@ pub mod block;
 pub mod device;
 pub mod export;
 pub mod path;
+mod request_table;

@@ -481,6 +481,7 @@ fn run(
     runtime.block_on(async move {
         work::work(copy.clone().keep_samples_current());
         let engine = Engine::new(copy, shared.clone(), dialer);
+        work::work(engine.clone().run_local_writes());
         work::work(engine.clone().keep_probing());
         work::work(engine.clone().keep_confirming_checkpoints());
         loop {

@@ -15,13 +15,14 @@ use std::{
 use bytes::Bytes;
 use rustix::{buffer::spare_capacity, io::Errno};
 use tasuki_storage::volume::direct::AlignedBuffer;
-use tokio::{io::unix::AsyncFd, sync::watch, task::JoinSet};
+use tokio::{io::unix::AsyncFd, sync::watch};
 
 use super::protocol::{self, FuseRequest, IN_HEADER_LEN, MAX_IO_BYTES, WRITE_HEADER_LEN};
 use crate::{
     block::{BlockError, Size, VolumeHandle},
     device::{flusher, polled},
     export::submit::{BlockOp, submit_op},
+    request_table::RequestTable,
 };
 
 /// Room for the longest request, with its data page-aligned.
@@ -70,23 +71,23 @@ pub(crate) async fn serve(
 ) {
     flusher::set_io_flusher();
     let why = match polled::register(kernel) {
-        Ok(kernel) => serve_requests(Arc::new(kernel), &handle, &file, &stage).await,
+        Ok(kernel) => serve_requests(&kernel, &handle, &file, &stage).await,
         Err(error) => error.to_string(),
     };
     stage.send_replace(FileState::Ended(why));
 }
 
 async fn serve_requests(
-    kernel: Arc<AsyncFd<OwnedFd>>,
+    kernel: &AsyncFd<OwnedFd>,
     handle: &VolumeHandle,
     file: &OneFile,
     stage: &watch::Sender<FileState>,
 ) -> String {
     let buffers = Arc::new(Buffers::default());
     let mut buffer = buffers.take();
-    let mut tasks = JoinSet::new();
+    let mut requests = RequestTable::new();
     loop {
-        let mut ready = match kernel.ready(polled::READABLE_OR_ERROR).await {
+        let mut ready = match requests.run_until(kernel.ready(polled::READABLE_OR_ERROR)).await {
             Ok(ready) => ready,
             Err(error) => return error.to_string(),
         };
@@ -109,13 +110,11 @@ async fn serve_requests(
                 return "malformed FUSE request".to_owned();
             };
             if let Some(ask) = translate(asked, &mut buffer, start, &buffers, file) {
-                let (kernel, handle) = (kernel.clone(), handle.clone());
-                tasks.spawn(async move { perform(&kernel, &handle, number, asked, ask).await });
+                requests.start(perform(kernel, handle, number, asked, ask));
             } else {
                 reply_inline(kernel.get_ref(), number, asked, file, stage);
             }
         }
-        while tasks.try_join_next().is_some() {}
         if !is_drained {
             tokio::task::yield_now().await;
         }

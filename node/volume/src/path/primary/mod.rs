@@ -4,6 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`requests`] | reads and writes from exports and devices |
+//! | [`local_writes`] | the local leg of each write |
 //! | [`bad_blocks`] | reads around bad blocks, and their repair |
 //! | [`trim`] | discards and zeroings |
 //! | [`flight`] | writes in flight, and when they may be acknowledged |
@@ -24,6 +25,7 @@ mod flight;
 mod flush;
 mod flush_predictor;
 mod lane;
+mod local_writes;
 mod minimum;
 mod peers;
 mod provenance;
@@ -49,7 +51,10 @@ use tasuki_core::{
 use tokio::sync::{Notify, Semaphore};
 
 pub(super) use self::checkpoint::InSyncPeer;
-use self::{flight::Flight, flush_predictor::FlushPredictor, minimum::Minimum, peers::Peer};
+use self::{
+    flight::Flight, flush_predictor::FlushPredictor, local_writes::LocalWriteQueue, minimum::Minimum,
+    peers::Peer,
+};
 pub use self::{requests::Barrier, session::Session};
 use super::{
     copy::{DiskError, ReplicaStore},
@@ -81,7 +86,7 @@ pub struct Engine {
     pub shared: Arc<Shared>,
     pub dialer: Arc<dyn Dialer>,
     pub ranges: RangeLocks,
-    permits: Arc<Semaphore>,
+    permits: Semaphore,
     /// One permit for each byte that may be trimmed or zeroed at a time.
     trim_permits: Semaphore,
     geometry: Cell<Geometry>,
@@ -103,6 +108,7 @@ pub struct Engine {
     requests_in_flight: Cell<u64>,
     /// Writes that the local disk has not completed.
     pending_local_writes: Cell<u64>,
+    local_writes: LocalWriteQueue,
     /// Acknowledged writes, and their total latency in nanoseconds.
     write_latency: Cell<(u64, u64)>,
     /// A background flush is running.
@@ -126,7 +132,7 @@ impl Engine {
             copy,
             dialer,
             ranges: RangeLocks::default(),
-            permits: Arc::new(Semaphore::new(permits)),
+            permits: Semaphore::new(permits),
             trim_permits: Semaphore::new(trim::MAX_TRIM_BYTES as usize),
             geometry: Cell::new(geometry),
             primary: Cell::new(None),
@@ -141,6 +147,7 @@ impl Engine {
             failing: Cell::new(false),
             requests_in_flight: Cell::new(0),
             pending_local_writes: Cell::new(0),
+            local_writes: LocalWriteQueue::default(),
             write_latency: Cell::new((0, 0)),
             flushing: Cell::new(false),
             flush_predictor: Cell::new(FlushPredictor::default()),

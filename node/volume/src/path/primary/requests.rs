@@ -8,14 +8,14 @@ use std::{
 
 use bytes::Bytes;
 use tasuki_core::mirror::bad_blocks::BLOCK_SIZE;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{SemaphorePermit, mpsc, oneshot};
 
 use super::{
     BYTES_PER_PERMIT, Engine, FRAME_PERMITS, IoRoute,
     bad_blocks::PeerReadError,
     flight::{Client, Flight, OwnLeg, PeerLeg},
+    local_writes::LocalWrite,
 };
-use crate::path::work::work;
 use crate::{
     block::{BlockError, Request},
     path::{
@@ -23,6 +23,7 @@ use crate::{
         frame::{Body, FRAME_LIMIT},
         options::Counters,
     },
+    request_table::RequestTable,
 };
 
 /// Whether a flush follows a write.
@@ -43,23 +44,10 @@ impl Engine {
     /// Serves requests until all senders are dropped. Applies backpressure while too many bytes are in
     /// flight.
     pub async fn serve(self: Rc<Self>, mut requests: mpsc::Receiver<Request>) {
-        while let Some(request) = requests.recv().await {
-            let bytes = match &request {
-                Request::Read { length, .. } => *length as usize,
-                Request::Write { data, .. } => data.len(),
-                Request::Flush { .. } | Request::Trim { .. } | Request::Zero { .. } => BYTES_PER_PERMIT,
-            };
-            // A request that exceeds all permits takes them all, and runs alone.
-            let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).max(1);
-            let all = (self.shared.options.in_flight / BYTES_PER_PERMIT).max(FRAME_PERMITS as usize);
-            let permits = permits.min(u32::try_from(all).unwrap_or(u32::MAX));
-            let Ok(permit) = self.permits.clone().acquire_many_owned(permits).await else { return };
-            while self.shared.options.hold.is_held() && !self.failing.get() {
-                tokio::time::sleep(HOLD_POLL_INTERVAL).await;
-            }
-            self.requests_in_flight.set(self.requests_in_flight.get() + 1);
-            let engine = self.clone();
-            work(async move {
+        let (engine, mut table) = (&self, RequestTable::new());
+        while let Some((request, permit)) = table.run_until(self.admit_next(&mut requests)).await {
+            engine.requests_in_flight.set(engine.requests_in_flight.get() + 1);
+            table.start(async move {
                 engine.handle_request(request).await;
                 drop(permit);
                 engine.requests_in_flight.set(engine.requests_in_flight.get() - 1);
@@ -68,6 +56,29 @@ impl Engine {
                 }
             });
         }
+        table.finish().await;
+    }
+
+    /// Takes the next request, and waits until there is memory for it and the server has its lease.
+    async fn admit_next(
+        &self,
+        requests: &mut mpsc::Receiver<Request>,
+    ) -> Option<(Request, SemaphorePermit<'_>)> {
+        let request = requests.recv().await?;
+        let bytes = match &request {
+            Request::Read { length, .. } => *length as usize,
+            Request::Write { data, .. } => data.len(),
+            Request::Flush { .. } | Request::Trim { .. } | Request::Zero { .. } => BYTES_PER_PERMIT,
+        };
+        // A request that exceeds all permits takes them all, and runs alone.
+        let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).max(1);
+        let all = (self.shared.options.in_flight / BYTES_PER_PERMIT).max(FRAME_PERMITS as usize);
+        let permits = permits.min(u32::try_from(all).unwrap_or(u32::MAX));
+        let permit = self.permits.acquire_many(permits).await.ok()?;
+        while self.shared.options.hold.is_held() && !self.failing.get() {
+            tokio::time::sleep(HOLD_POLL_INTERVAL).await;
+        }
+        Some((request, permit))
     }
 
     async fn handle_request(self: &Rc<Self>, handle_request: Request) {
@@ -247,7 +258,7 @@ impl Engine {
             Flight { own, peers, regions: entered.then_some(regions), answer, client, is_ahead: false },
         );
         if through == IoRoute::Own && entered {
-            self.write_locally(number, offset, change, barrier);
+            self.queue_local_write(LocalWrite { number, offset, change, barrier });
         } else {
             self.copy.journal().local_done(number);
             if let Some(flight) = self.flights.borrow_mut().get_mut(&number) {
@@ -265,30 +276,6 @@ impl Engine {
             Ok(()) if barrier == Barrier::Awaited => self.flush_through(number).await,
             written => written,
         }
-    }
-
-    /// The local leg, in its own task: the write may be answered without it. Its flush overlaps the peer's.
-    fn write_locally(self: &Rc<Self>, number: u64, offset: u64, change: Change, barrier: Barrier) {
-        let engine = self.clone();
-        self.pending_local_writes.set(self.pending_local_writes.get() + 1);
-        work(async move {
-            let result = match barrier {
-                Barrier::None => engine.copy.change(offset, change).await,
-                Barrier::Foreseen | Barrier::Awaited => engine.copy.change_before_flush(offset, change).await,
-            };
-            let is_written = result.is_ok();
-            engine.pending_local_writes.set(engine.pending_local_writes.get() - 1);
-            engine.own_leg(number, result);
-            if engine.pending_local_writes.get() == 0 {
-                engine.changed.notify_waiters();
-            }
-            if is_written
-                && barrier != Barrier::None
-                && let Err(why) = engine.flush_local(number).await
-            {
-                engine.disk_failed(&why);
-            }
-        });
     }
 
     /// Waits until a write may begin: no decision is pending, and its regions are in the activity log (R29).
