@@ -85,6 +85,11 @@ pub(super) fn needs_lease(state: &State, entry: &GroupEntry) -> bool {
 }
 
 impl Absence {
+    /// Whether its last heartbeat dates a crash better than the gap, which begins at the last time that the node saved.
+    fn is_more_exact_than(&self, gap: &Gap) -> bool {
+        gap.restarted && self.heard && self.since <= later(gap.since, STAMP_INTERVAL + SLACK)
+    }
+
     /// Whether another absence that began at `since` has the same cause. Unless that time is `exact`, it may have
     /// begun earlier.
     fn coincides(&self, since: WallTime, exact: bool) -> bool {
@@ -248,8 +253,10 @@ impl Tracker<'_> {
         if let Some(absence) = incident.servers.get_mut(server) {
             absence.gap = Some(gap.since);
         }
-        let overlaps =
-            |other: &&Absence| other.since <= gap.until && other.back.is_none_or(|at| at >= gap.since);
+        // A server that returned before this one's last heartbeat was not away at the same time.
+        let own = incident.servers.get(server).filter(|absence| absence.is_more_exact_than(gap));
+        let began = own.map_or(gap.since, |absence| absence.since.max(gap.since));
+        let overlaps = |other: &&Absence| other.since <= gap.until && other.back.is_none_or(|at| at >= began);
         let absent = incident.servers.values().filter(overlaps).count();
         let had_no_quorum = lost_in.is_none() && !gap.restarted || absent > 1 && absent * 2 >= voters;
         if had_no_quorum && incident.cause.is_of_servers() {
@@ -291,13 +298,10 @@ impl Tracker<'_> {
         for (server, absence) in
             incident.servers.iter_mut().filter(|(name, _)| only.is_none_or(|only| only == *name))
         {
-            // A heartbeat is more exact than the last time that a crashed node has saved.
-            let tolerance =
-                if gap.restarted && absence.heard { STAMP_INTERVAL + SLACK } else { Duration::ZERO };
             let is_during = absence.since <= later(gap.until, TOGETHER) && absence.lost.is_some();
             // A server that has served again was lost a second time.
             let has_served = online.iter().any(|it| it.server == *server && it.at <= absence.since);
-            if is_during && !has_served && absence.since > later(gap.since, tolerance) {
+            if is_during && !has_served && absence.since > gap.since && !absence.is_more_exact_than(gap) {
                 moved.push((server.clone(), absence.since));
                 // Another server's report must not move it again.
                 (absence.since, absence.heard) = (gap.since, true);

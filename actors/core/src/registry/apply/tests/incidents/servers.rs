@@ -125,6 +125,22 @@ fn a_lost_quorum_is_on_record_once_in_whatever_order_the_servers_report() {
 }
 
 #[test]
+fn a_crash_just_after_another_servers_return_is_no_loss_of_the_quorum() {
+    let mut story = Story::new();
+    story.lose("lala", 1000);
+    story.wait(10_000).boot("lala");
+    story.gap("lala", 95_000, true);
+    // kiki last saved its time while lala was still away.
+    let saved = story.now - 3000;
+    story.wait(5000).lose("kiki", 1000);
+    story.start("web", "lala");
+    story.wait(15_000).boot("kiki");
+    story.gap("kiki", saved, true);
+    assert_eq!(story.incident().cause, Cause::ServerLost { server: "lala".into() });
+    assert!(!story.alert_kinds().contains(&"quorum-lost".to_owned()));
+}
+
+#[test]
 fn the_outage_of_all_servers_is_on_record_with_its_length() {
     for order in orders(3) {
         let mut story = Story::new();
