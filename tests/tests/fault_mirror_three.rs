@@ -213,20 +213,17 @@ fn r63_with_a_minimum_of_two_a_pair_waits_for_its_secondary_and_never_writes_alo
     let alone = write("alone").unwrap_err().to_string();
     assert!(alone.contains("Input/output error"), "{alone}");
     await_waiting_start();
-    succeeded(&cluster.tasuki(0, &["group", "stop", "raw-group"]).unwrap()).unwrap();
-    let start = cluster.tasuki(0, &["group", "start", "raw-group", "--timeout", "8s"]).unwrap();
-    let late = succeeded(&start).unwrap_err().to_string();
-    assert!(late.contains("after 8s: the start of raw-group waits until min_replicas"), "{late}");
-    await_true("the link's monitor in error", || {
-        Ok(succeeded(&cluster.tasuki(0, &["cluster", "status"])?)?.contains("no mirror connection with lala"))
-    })
-    .unwrap();
     let says = |arguments: &[&str], text: &str| {
         let printed = || Ok(String::from_utf8_lossy(&cluster.tasuki(0, arguments)?.stdout).contains(text));
         await_true(text, printed).unwrap();
     };
     says(&["status"], "the start of raw-group waits until min_replicas");
-    says(&["explain", "raw-group"], "it cannot start or write until min_replicas");
+    says(&["status"], "no mirror connection with lala");
+    says(&["explain", "raw-group"], "its start and its writes may block until min_replicas");
+    succeeded(&cluster.tasuki(0, &["group", "stop", "raw-group"]).unwrap()).unwrap();
+    let start = cluster.tasuki(0, &["group", "start", "raw-group", "--timeout", "8s"]).unwrap();
+    let late = succeeded(&start).unwrap_err().to_string();
+    assert!(late.contains("after 8s: the start of raw-group waits until min_replicas"), "{late}");
     cluster.power_on(1).unwrap();
     await_online();
     write("again").unwrap();

@@ -8,7 +8,7 @@ use super::{Absence, Cause, Incident, Outage, Status, between, groups::is_servin
 use crate::{
     config::Automatic,
     ids::{GroupName, ServerName},
-    internal::{removal::is_removable, verdict::is_web_manager},
+    internal::{min_replicas::lacks_servers, removal::is_removable, verdict::is_web_manager},
     membership::lease::takeover::waits,
     registry::{
         State,
@@ -533,6 +533,11 @@ fn next_for_group(wording: Wording, state: &State, incident: &Incident, group: &
                 owner
             )
         }
+        None if lacks_servers(state, group) => sentence!(
+            wording,
+            "{group} starts when a server with its replica is back, or when you lower min_replicas (TSK-1873)",
+            group
+        ),
         None => sentence!(wording, "{group} is starting on {owner}", group, owner),
     }
 }

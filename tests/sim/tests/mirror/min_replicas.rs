@@ -2,7 +2,7 @@
 
 use tasuki_core::{
     ids::GroupName,
-    incidents::Cause,
+    incidents::{Cause, describe},
     internal::{
         added_keys::{AddedKeys as _, ResourceKeys},
         verdict::assess_groups,
@@ -98,6 +98,7 @@ async fn the_loss_of_a_needed_secondary_is_one_incident_and_one_alert_until_it_r
     let state = cluster.newest();
     let [incident] = state.incidents.all().collect::<Vec<_>>()[..] else { panic!("{:#?}", state.incidents) };
     assert_eq!((&incident.cause, incident.down), (&Cause::ServerLost { server: lala() }, 1));
+    assert!(describe(&state, incident, WallTime(0)).next.contains("min_replicas"));
     let outage = state.incidents.outages().last().unwrap();
     assert!(outage.since.0 - incident.since.0 < 3000, "the outage includes the blocked writes: {outage:?}");
 

@@ -86,12 +86,14 @@ pub fn link(context: &Context, mirrors: &MirrorsHandle, config: &MonitorConfig) 
     let registry = context.state();
     let facts = registry.volumes.get(&name).map(|item| &item.value);
     let owner = facts.filter(|facts| registry.is_open(facts)).and_then(|facts| facts.owner.as_ref());
-    if let Some(facts) = facts.filter(|_| owner.is_none())
+    let view = view(mirrors, &name);
+    let is_primary = view.as_ref().is_some_and(|view| view.role == Role::Primary);
+    if let Some(facts) = facts.filter(|_| !is_primary)
         && let Some(fault) = check_waiting_start(&registry, &facts.group, context.me())
     {
         return about(&name, fault);
     }
-    about(&name, check_link(owner, view(mirrors, &name).as_ref(), context.me()))
+    about(&name, check_link(owner, view.as_ref(), context.me()))
 }
 
 fn view(mirrors: &MirrorsHandle, name: &VolumeName) -> Option<VolumeView> {
@@ -137,7 +139,7 @@ fn check_replica(
     }
 }
 
-/// A start that waits for `min_replicas` has not opened the volume yet, but it misses its link all the same.
+/// A start that waits for `min_replicas` is not the primary yet, but it misses its link all the same.
 fn check_waiting_start(registry: &State, group: &GroupName, me: &ServerName) -> Option<ProbeOutcome> {
     let owner = registry.groups.get(group)?.ownership.value.owner.as_ref();
     let awaited = min_replicas::awaited_servers(registry, group);
