@@ -312,7 +312,9 @@ fn refusal_remedy(refusal: &Refusal) -> &'static str {
     match refusal {
         Refusal::NoSuchServer(_) => "`tasuki server list` shows the servers; `tasuki server add` adds one",
         Refusal::NoSuchGroup(_) => "`tasuki group status` shows the groups",
-        Refusal::AlreadyRuns { .. } => "nothing to do; `tasuki group move` moves it to another server",
+        Refusal::AlreadyRuns { .. } => {
+            "`tasuki group status` shows whether its start has finished; `tasuki group move` moves it to another server"
+        }
         Refusal::NotRunning(_) => "`tasuki group start` starts it",
         Refusal::Busy(_) => "wait until it has stopped; `tasuki group status` shows it",
         Refusal::NotAllowed { .. } => "name a server from the group's list, or add this one and push",

@@ -203,6 +203,9 @@ pub(super) async fn perform(context: &Context, verb: MirrorVerb) -> Result<ExitC
         }
         MirrorVerb::Verify { volume, server, repair, from, wait } => {
             let (volume, server) = (VolumeName::new(volume), server.map(ServerName::new));
+            if repair && from.is_none() {
+                context.out.say("without --from, this only compares the replicas, and repairs nothing");
+            }
             let request = match from.filter(|_| repair) {
                 Some(from) => MirrorRequest::Repair { server, from: ServerName::new(from) },
                 // With `repair`, a node of an earlier version would overwrite the secondary.
