@@ -142,7 +142,7 @@ async fn r14_of_many_claims_at_once_exactly_one_is_done() {
     let setup = pair.client(&pair.kiki);
     assert_eq!(pair.answers(&setup).await, Ok(None));
     let before = pair.record(1, PAIR);
-    assert_eq!(setup.swap(&pair.witness, None, &before).await, Ok(Swap::Done));
+    assert_eq!(pair.swap_first().await, Swap::Done);
     // Each client has a connection of its own.
     let claims = (0..24u64).map(|claim| {
         let id = 1 + claim % 2;
@@ -282,7 +282,7 @@ async fn one_process_serves_clusters_as_they_come_and_go() {
 
     two.admit(dir.path());
     assert_eq!(two.answers(&of_two).await, Ok(None));
-    assert_eq!(one.swap_first(&of_one).await, Swap::Done);
+    assert_eq!(one.swap_first().await, Swap::Done);
     assert_eq!(
         two.answers(&of_two).await,
         Ok(None),
@@ -310,7 +310,11 @@ async fn one_process_serves_clusters_as_they_come_and_go() {
 }
 
 impl Pair {
-    async fn swap_first(&self, client: &WitnessRegister) -> Swap {
+    /// The witness syncs its disk before it answers, which on a busy host outlasts a server's usual timeout.
+    async fn swap_first(&self) -> Swap {
+        let mut timing = self.config.settings.timing.clone();
+        timing.detect = Duration::from_secs(120);
+        let client = WitnessRegister::new(self.kiki.clone(), &timing, Cuts::from_environment());
         client.swap(&self.witness, None, &self.record(1, PAIR)).await.unwrap()
     }
 }
