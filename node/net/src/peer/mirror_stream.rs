@@ -21,7 +21,7 @@ mod listener;
 mod messages;
 mod socket;
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, panic::RefUnwindSafe, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tasuki_core::timing::Timing;
@@ -77,6 +77,9 @@ pub struct FrameSink {
     writer: Mutex<MessageWriter>,
     watch: Arc<CutWatch>,
 }
+
+// Promised since 0.2.0, but tokio's mutex lacks it.
+impl RefUnwindSafe for FrameSink {}
 
 impl FrameSink {
     /// Queues a frame; waits while the queue is full.
